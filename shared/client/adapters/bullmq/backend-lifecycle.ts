@@ -21,8 +21,6 @@ import type { QueueState } from "./store/queue-state.ts";
 const FAILED_PAUSE_MS = 1_000;
 /** How long `close` waits for running writes, and for a cleanup that can also happen later. */
 const CLOSE_MS = 5_000;
-/** How long a getter waits for earlier writes. On a full disk they are stuck, and it still works. */
-const EARLIER_WRITES_MS = 5_000;
 
 export abstract class BackendLifecycle extends EventEmitter {
   readonly minimumBlockTimeout = 0.001;
@@ -102,12 +100,6 @@ export abstract class BackendLifecycle extends EventEmitter {
     await nextIteration(); // a call from just before `close` is still on its way through BullMQ
     await this.calls.running();
     await this.queue.swept();
-  }
-
-  /** Lets a read see the writes that were called before it: all, or those of one job. */
-  protected async earlierWrites(id?: string): Promise<void> {
-    const running = this.calls.running(id);
-    if (running) await within(running, EARLIER_WRITES_MS);
   }
 
   async disconnect(): Promise<void> {

@@ -1,6 +1,5 @@
 // The read-only half of BullMQ's backend interface: job states, counts, ranges, dependencies,
-// schedulers and queue metadata. Queries read the cluster directly, outside any transaction, after
-// the writes that were called before them.
+// schedulers and queue metadata. Queries read the cluster directly, outside any transaction.
 
 import { BackendLifecycle } from "./backend-lifecycle.ts";
 import { type Holder } from "./operations/deduplication.ts";
@@ -49,13 +48,11 @@ export abstract class BackendQueries extends BackendLifecycle {
   // Jobs
 
   async getJobData(id: string): Promise<WholeJob | undefined> {
-    await this.earlierWrites(id);
     const record = await this.queue.get<JobRecord>(`job/${id}`);
     return record && (await readJob(this.queue, id, record));
   }
 
   async getState(id: string): Promise<JobState> {
-    await this.earlierWrites(id);
     const record = await this.queue.get<JobRecord>(`job/${id}`);
     if (!record) return "unknown";
     const state = stateOf(record.place);
@@ -63,13 +60,11 @@ export abstract class BackendQueries extends BackendLifecycle {
   }
 
   async isJobInState(state: string, id: string): Promise<boolean> {
-    await this.earlierWrites(id);
     const record = await this.queue.get<JobRecord>(`job/${id}`);
     return record !== undefined && stateOf(record.place) === (state === "waiting" ? "wait" : state);
   }
 
   async isFinished(id: string, returnValue = false): Promise<number | [number, string]> {
-    await this.earlierWrites(id);
     const record = await this.queue.get<JobRecord>(`job/${id}`);
     const state = record && stateOf(record.place);
     const code = !state ? -1 : state === "completed" ? 1 : state === "failed" ? 2 : 0;
@@ -80,13 +75,11 @@ export abstract class BackendQueries extends BackendLifecycle {
   }
 
   async isMaxed(): Promise<boolean> {
-    await this.earlierWrites();
     const { concurrency } = await this.queue.meta();
     return concurrency !== undefined && (await activeCount(this.queue)) >= Number(concurrency);
   }
 
   async getCounts(types: readonly string[], delayedBeforeMs?: number): Promise<number[]> {
-    await this.earlierWrites();
     return await Promise.all(
       types.map((type) => {
         const to =
@@ -99,12 +92,10 @@ export abstract class BackendQueries extends BackendLifecycle {
   }
 
   async getCountsPerPriority(priorities: readonly number[]): Promise<number[]> {
-    await this.earlierWrites();
     return await Promise.all(priorities.map((priority) => countPriority(this.queue, numberOf(priority))));
   }
 
   async getRanges(types: readonly string[], start = 0, end = 1, asc = false): Promise<[string][]> {
-    await this.earlierWrites();
     const lists = await Promise.all(
       types.map(async (type) => {
         const ids = await listJobs(this.queue, type, start, end, asc);
@@ -116,35 +107,29 @@ export abstract class BackendQueries extends BackendLifecycle {
   }
 
   async getJobLogs(id: string, start: number, end: number, asc: boolean): Promise<{ logs: string[]; count: number }> {
-    await this.earlierWrites(id);
     return await readLogs(this.queue, id, start, end, asc);
   }
 
   async getMetrics(type: "completed" | "failed", start = 0, end = -1): Promise<[string[], string[], number]> {
-    await this.earlierWrites();
     return await readMetrics(this.queue, type, start, end);
   }
 
   // Flows
 
   async getDependencyCounts(id: string, types: readonly string[]): Promise<number[]> {
-    await this.earlierWrites(id);
     const children = await listChildren(this.queue, id, false);
     return types.map((type) => children.filter(([, { state }]) => state === type).length);
   }
 
   async getProcessedChildrenValues(id: string): Promise<Record<string, string>> {
-    await this.earlierWrites(id);
     return valuesOf(await listChildren(this.queue, id), "processed");
   }
 
   async getIgnoredChildrenFailures(id: string): Promise<Record<string, string>> {
-    await this.earlierWrites(id);
     return valuesOf(await listChildren(this.queue, id), "ignored");
   }
 
   async getDependencies(id: string, options: DependencyOptions = {}): Promise<Dependencies> {
-    await this.earlierWrites(id);
     const children = await listChildren(this.queue, id);
     const nodes = (state: string): string[] =>
       children.filter(([, child]) => child.state === state).map(([node]) => node);
@@ -187,7 +172,6 @@ export abstract class BackendQueries extends BackendLifecycle {
     key: string,
     { start, end, fetchJobs = false }: { readonly start: number; readonly end: number; readonly fetchJobs?: boolean },
   ): Promise<{ cursor: string; items: { id: string; v?: unknown }[]; total: number; jobs?: WholeJob[] }> {
-    await this.earlierWrites();
     const at = key.lastIndexOf(":");
     const isProcessed = key.slice(at + 1) === "processed";
     const id = key.slice(this.qualifiedName.length + 1, at);
@@ -213,7 +197,6 @@ export abstract class BackendQueries extends BackendLifecycle {
   // Job schedulers
 
   async getJobScheduler(id: string): Promise<[string[] | null, string | null]> {
-    await this.earlierWrites();
     const scheduler = await this.queue.get<Scheduler>(`scheduler/${id}`);
     return scheduler
       ? [Object.entries(await readScheduler(this.queue, scheduler)).flat(), String(scheduler.next)]
@@ -221,18 +204,15 @@ export abstract class BackendQueries extends BackendLifecycle {
   }
 
   async isJobScheduler(id: string): Promise<boolean> {
-    await this.earlierWrites();
     return (await this.queue.get(`scheduler/${id}`)) !== undefined;
   }
 
   async getJobSchedulerData(id: string): Promise<Record<string, string>> {
-    await this.earlierWrites();
     const scheduler = await this.queue.get<Scheduler>(`scheduler/${id}`);
     return scheduler ? await readScheduler(this.queue, scheduler) : {};
   }
 
   async getJobSchedulersRange(start: number, end: number, asc: boolean): Promise<string[]> {
-    await this.earlierWrites();
     const keys = await this.queue.keys("scheduler/");
     const found = await Promise.all(
       keys.map(async (key) => ({ key, next: (await this.queue.get<Scheduler>(key))?.next })),
@@ -244,34 +224,29 @@ export abstract class BackendQueries extends BackendLifecycle {
   }
 
   async getJobSchedulersCount(): Promise<number> {
-    await this.earlierWrites();
     return await this.queue.count("scheduler/");
   }
 
   // Queue metadata
 
   async getQueueMeta(): Promise<Record<string, string>> {
-    await this.earlierWrites();
-    const meta = Object.entries(await this.queue.meta());
-    return Object.fromEntries(meta.map(([name, value]) => [name, String(value)]));
+    return textsOf(await this.queue.meta());
   }
 
   async getQueueMetaField(field: string): Promise<string | null> {
-    return (await this.getQueueMeta())[field] ?? null;
+    return textsOf(await this.queue.meta())[field] ?? null;
   }
 
   async getQueueMetaFields(fields: string[]): Promise<(string | null)[]> {
-    const meta = await this.getQueueMeta();
+    const meta = textsOf(await this.queue.meta());
     return fields.map((field) => meta[field] ?? null);
   }
 
   async hasQueueMetaField(field: string): Promise<boolean> {
-    await this.earlierWrites();
     return field in (await this.queue.meta());
   }
 
   async getRateLimitTtl(maxJobs?: number): Promise<number> {
-    await this.earlierWrites();
     await this.queue.syncClock();
     const { max } = await this.queue.meta();
     const most = numberOf(maxJobs) || numberOf(max);
@@ -282,7 +257,6 @@ export abstract class BackendQueries extends BackendLifecycle {
   }
 
   async getDeduplicationJobId(name: string): Promise<string | null> {
-    await this.earlierWrites();
     await this.queue.syncClock();
     const holder = await this.queue.get<Holder>(holderName(name));
     return holder && (holder.until ?? Infinity) > this.queue.clock.nowMs() ? holder.jobId : null;
@@ -293,6 +267,10 @@ function valuesOf(children: readonly [string, Child][], state: Child["state"]): 
   return Object.fromEntries(
     children.filter(([, child]) => child.state === state).map(([node, { value = "null" }]) => [node, value]),
   );
+}
+
+function textsOf(meta: object): Record<string, string> {
+  return Object.fromEntries(Object.entries(meta).map(([name, value]) => [name, String(value)]));
 }
 
 function parsed(values: Record<string, string>): Record<string, unknown> {

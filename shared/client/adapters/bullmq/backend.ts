@@ -1,13 +1,13 @@
 // Implements BullMQ's backend interface. It converts BullMQ's arguments and results, and runs the
 // writes as mutations: their logic is in operations/, and store/queue-writer.ts commits them. The
 // read-only methods are in backend-queries.ts, and the life cycle is in backend-lifecycle.ts.
+// method-order.ts says which earlier calls a method waits for.
 
 import { addFlow, addJob as add, type FlowJob } from "./operations/add.ts";
 import {
   changeDelay,
   changeMeta,
   changePriority,
-  type MetaChange,
   promote,
   promoteAll,
   reprocessAll,
@@ -17,6 +17,7 @@ import {
 import { removeHolder } from "./operations/deduplication.ts";
 import { publish, trimEvents } from "./events.ts";
 import { Handovers } from "./handovers.ts";
+import { applyMethodOrder } from "./method-order.ts";
 import { finishAndClaim, leaveAndClaim } from "./operations/fetch-next.ts";
 import { promoteBacklog } from "./operations/promote.ts";
 import { type NewJob, storeLarge, withLarge } from "./operations/jobs.ts";
@@ -89,6 +90,10 @@ export class BullmqBackend extends BackendQueries {
   readonly #trimmer = new Trimmer(this.queue);
   readonly #handovers = new Handovers();
 
+  static {
+    applyMethodOrder(BullmqBackend.prototype, (backend) => backend.calls);
+  }
+
   /** Use `bullmqBackend`. */
   constructor(registry: QueueRegistry, name: string, options: BackendOptions, needs: BackendNeeds) {
     super(registry.queue(`${options.prefix ?? "bull"}:${name}`), name, options, needs);
@@ -124,7 +129,8 @@ export class BullmqBackend extends BackendQueries {
   ): Promise<string[]> {
     const prepare = (): Promise<NewJob[]> =>
       Promise.all(entries.map(({ job, jobId }) => this.#newJob(this.queue, job, jobId)));
-    return await this.calls.inTurn(givenIds(entries), prepare, async (jobs) => {
+    const givenIds = entries.map(({ jobId }) => jobId).filter(Boolean);
+    return await this.calls.inTurn(givenIds, prepare, async (jobs) => {
       const ids: string[] = [];
       for (let at = 0; at < jobs.length; at += ADD_CHUNK_JOBS) {
         const adding = jobs.slice(at, at + ADD_CHUNK_JOBS).map(async (job, index) => {
@@ -298,11 +304,11 @@ export class BullmqBackend extends BackendQueries {
     { child }: { readonly child?: { readonly id: string; readonly queue: string } } = {},
   ): Promise<boolean> {
     const node = child && `${child.queue}:${child.id}`;
-    return await this.#change(id, (tx) => waitForChildren(tx, this.queue, id, token, node));
+    return await this.queue.run((tx) => waitForChildren(tx, this.queue, id, token, node));
   }
 
   async moveJobFromActiveToWait(id: string, token = "0"): Promise<number> {
-    return await this.#change(id, async (tx) => {
+    return await this.queue.run(async (tx) => {
       const record = await activeJob(tx, this.queue, id, token, "moveJobFromActiveToWait");
       await moveFromActive(tx, this.queue, id, record, waitPlace(id, record.job.priority, true), {});
       return await rateLimitTtl(tx, this.queue, 0);
@@ -316,12 +322,13 @@ export class BullmqBackend extends BackendQueries {
     { fieldsToUpdate }: { readonly fieldsToUpdate?: Fields } = {},
   ): Promise<void> {
     await promoteBacklog(this.queue); // due jobs go ahead of the retry
-    await this.#change(id, async (tx) => {
+    const retry: Mutation<void> = async (tx) => {
       const record = await activeJob(tx, this.queue, id, token, "retryJob");
       const [priority, attemptsMade] = [numberOf(record.job.priority), record.job.attemptsMade ?? 0];
       const fields = { ...failureFields(fieldsToUpdate), attemptsMade: attemptsMade + 1 };
       await moveFromActive(tx, this.queue, id, record, waitPlace(id, priority, lifo && priority === 0), fields);
-    });
+    };
+    await this.calls.alone(id, () => this.queue.run(retry));
   }
 
   async extendLock(id: string, token: string, duration: number): Promise<number> {
@@ -335,15 +342,6 @@ export class BullmqBackend extends BackendQueries {
 
   // Changing jobs
 
-  #change<Result>(id: string, mutation: Mutation<Result>): Promise<Result> {
-    return this.calls.alone(id, () => this.queue.run(mutation));
-  }
-
-  /** For a write of one mutation that later adds must not overtake, nor it the earlier ones. */
-  #setting<Result>(write: () => Promise<Result>): Promise<Result> {
-    return this.calls.inTurn([], async () => {}, write);
-  }
-
   async retryFinishedJob(
     job: MinimalJob,
     state: "failed" | "completed",
@@ -353,7 +351,7 @@ export class BullmqBackend extends BackendQueries {
     if (options.resetAttemptsMade) reset.push("attemptsMade");
     if (options.resetAttemptsStarted) reset.push("attemptsStarted");
     const { id = "" } = job;
-    await this.#change(id, (tx) => reprocessJob(tx, this.queue, id, state, reset, Boolean(job.opts.lifo)));
+    await this.queue.run((tx) => reprocessJob(tx, this.queue, id, state, reset, Boolean(job.opts.lifo)));
   }
 
   /** @param _count The size of a batch on Redis */
@@ -362,7 +360,6 @@ export class BullmqBackend extends BackendQueries {
     _count?: number,
     timestamp?: number,
   ): Promise<number> {
-    await this.earlierWrites();
     await this.queue.syncClock();
     const { clock } = this.queue;
     await reprocessAll(this.queue, state, clock.fromLocal(numberOf(timestamp, clock.toLocal(clock.nowMs()))));
@@ -370,20 +367,20 @@ export class BullmqBackend extends BackendQueries {
   }
 
   async promote(id: string): Promise<void> {
-    await this.#change(id, (tx) => promote(tx, this.queue, id));
+    await this.queue.run((tx) => promote(tx, this.queue, id));
   }
 
   async promoteJobs(): Promise<number> {
-    await this.calls.exclusive(() => promoteAll(this.queue));
+    await promoteAll(this.queue);
     return 0; // the cursor: no jobs remain
   }
 
   async changeDelay(id: string, delay: number): Promise<void> {
-    await this.#change(id, (tx) => changeDelay(tx, this.queue, id, numberOf(delay)));
+    await this.queue.run((tx) => changeDelay(tx, this.queue, id, numberOf(delay)));
   }
 
   async changePriority(id: string, priority = 0, lifo = false): Promise<void> {
-    await this.#change(id, (tx) => changePriority(tx, this.queue, id, numberOf(priority), lifo));
+    await this.queue.run((tx) => changePriority(tx, this.queue, id, numberOf(priority), lifo));
   }
 
   async updateData({ id = "" }: MinimalJob, data: unknown): Promise<void> {
@@ -402,56 +399,49 @@ export class BullmqBackend extends BackendQueries {
   }
 
   async updateProgress(id: string, progress: Progress): Promise<void> {
-    const update: Mutation<void> = async (tx) => {
+    await this.queue.run(async (tx) => {
       await updateJob(tx, this.queue, id, "updateProgress", (record) => {
         const job = { ...record.job, progress };
         checkDetails(job);
         return { ...record, job };
       });
       tx.event(this.queue.key, "progress", { jobId: id, data: JSON.stringify(progress) });
-    };
-    await this.calls.together(id, () => this.queue.run(update));
+    });
   }
 
   async addLog(id: string, row: string, keep?: number): Promise<number> {
-    return await this.calls.together(id, () => addLog(this.queue, id, String(row), numberOf(keep)));
+    return await addLog(this.queue, id, String(row), numberOf(keep));
   }
 
   async clearLogs(id: string, keep?: number): Promise<void> {
-    await this.calls.alone(id, () => clearLogs(this.queue, id, numberOf(keep)));
+    await clearLogs(this.queue, id, numberOf(keep));
   }
 
   // Removing jobs
 
   async remove(id: string, removeChildren: boolean): Promise<number> {
-    return (await this.calls.alone(id, () => removeJob(this.queue, id, removeChildren))) ? 1 : 0;
+    return (await removeJob(this.queue, id, removeChildren)) ? 1 : 0;
   }
 
   async removeUnprocessedChildren(id: string): Promise<void> {
-    await this.calls.alone(id, () => removeUnprocessed(this.queue, id));
+    await removeUnprocessed(this.queue, id);
   }
 
   async removeChildDependency(id: string, parentKey: string): Promise<boolean> {
-    return await this.#change(id, (tx) => removeDependency(tx, this.queue, id, parentKey));
+    return await this.queue.run((tx) => removeDependency(tx, this.queue, id, parentKey));
   }
 
   async drain(delayed: boolean): Promise<void> {
-    await this.calls.exclusive(() => drain(this.queue, delayed));
+    await drain(this.queue, delayed);
   }
 
   async cleanJobsByState(state: string, timestamp: number, limit = 0): Promise<string[]> {
-    const cleanState = async (): Promise<string[]> => {
-      await this.queue.syncClock();
-      return await clean(this.queue, state, this.queue.clock.fromLocal(timestamp), numberOf(limit));
-    };
-    if (state !== "completed" && state !== "failed") return await this.calls.exclusive(cleanState);
-    // This is routine, can take long, and meets no new job. So it holds up no producer.
-    await this.earlierWrites();
-    return await cleanState();
+    await this.queue.syncClock();
+    return await clean(this.queue, state, this.queue.clock.fromLocal(timestamp), numberOf(limit));
   }
 
   async obliterate({ force = false }: { readonly force?: boolean } = {}): Promise<number> {
-    await this.calls.exclusive(() => obliterate(this.queue, force));
+    await obliterate(this.queue, force);
     return 0;
   }
 
@@ -462,11 +452,11 @@ export class BullmqBackend extends BackendQueries {
   // Deduplication
 
   async removeDeduplicationKey(name: string, jobId: string): Promise<number> {
-    return Number(await this.#setting(() => this.queue.run((tx) => removeHolder(tx, this.queue, name, jobId))));
+    return Number(await this.queue.run((tx) => removeHolder(tx, this.queue, name, jobId)));
   }
 
   async deleteDeduplicationKey(name: string): Promise<number> {
-    return Number(await this.#setting(() => this.queue.run((tx) => removeHolder(tx, this.queue, name))));
+    return Number(await this.queue.run((tx) => removeHolder(tx, this.queue, name)));
   }
 
   // Job schedulers
@@ -479,9 +469,7 @@ export class BullmqBackend extends BackendQueries {
     options: SchedulerOptions,
     jobOptions: JobOptions,
   ): Promise<[string, number]> {
-    return await this.calls.alone(schedulerName(id), () =>
-      upsertScheduler(this.queue, id, nextMillis, options, { data, opts }, jobOptions),
-    );
+    return await upsertScheduler(this.queue, id, nextMillis, options, { data, opts }, jobOptions);
   }
 
   async updateJobSchedulerNextMillis(
@@ -495,17 +483,13 @@ export class BullmqBackend extends BackendQueries {
   }
 
   async removeJobScheduler(id: string): Promise<number> {
-    return (await this.#change(schedulerName(id), (tx) => removeScheduler(tx, this.queue, id))) ? 0 : 1;
+    return (await this.queue.run((tx) => removeScheduler(tx, this.queue, id))) ? 0 : 1;
   }
 
   // Queue metadata
 
-  #changeMeta(change: MetaChange): Promise<void> {
-    return this.#setting(() => changeMeta(this.queue, change));
-  }
-
   async pause(isPaused: boolean): Promise<void> {
-    await this.#changeMeta((meta) => {
+    await changeMeta(this.queue, (meta) => {
       if (isPaused) meta["paused"] = 1;
       else delete meta["paused"];
       return isPaused ? "paused" : "resumed";
@@ -514,19 +498,17 @@ export class BullmqBackend extends BackendQueries {
 
   async setQueueMeta(values: Record<string, string | number>): Promise<number> {
     let count = 0;
-    const change: MetaChange = (meta) => {
+    await changeMeta(this.queue, (meta) => {
       count = Object.keys(values).filter((field) => !(field in meta)).length;
       Object.assign(meta, values);
       return undefined;
-    };
-    // Each new `Queue` stores BullMQ's version by itself. Neither `close` nor a getter waits for that.
-    await ("version" in values ? changeMeta(this.queue, change) : this.#changeMeta(change));
+    });
     return count;
   }
 
   async removeQueueMetaFields(fields: string[]): Promise<number> {
     let count = 0;
-    await this.#changeMeta((meta) => {
+    await changeMeta(this.queue, (meta) => {
       count = fields.filter((field) => field in meta).length;
       for (const field of fields) delete meta[field];
       return undefined;
@@ -535,13 +517,11 @@ export class BullmqBackend extends BackendQueries {
   }
 
   async setRateLimit(expireTimeMs: number): Promise<void> {
-    const limit: Mutation<void> = async (tx) =>
-      setRateLimit(tx, this.queue, Number.MAX_SAFE_INTEGER, numberOf(expireTimeMs));
-    await this.#setting(() => this.queue.run(limit));
+    await this.queue.run(async (tx) => setRateLimit(tx, this.queue, Number.MAX_SAFE_INTEGER, numberOf(expireTimeMs)));
   }
 
   async removeRateLimitKey(): Promise<number> {
-    return Number(await this.#setting(() => this.queue.run((tx) => removeRateLimit(tx, this.queue))));
+    return Number(await this.queue.run((tx) => removeRateLimit(tx, this.queue)));
   }
 
   async removeDeprecatedPriorityKey(): Promise<number> {
@@ -557,13 +537,4 @@ export class BullmqBackend extends BackendQueries {
   async trimEvents(maxLength: number): Promise<number> {
     return await trimEvents(this.queue, maxLength);
   }
-}
-
-function givenIds(entries: readonly { readonly jobId: string }[]): string[] {
-  return entries.map(({ jobId }) => jobId).filter(Boolean);
-}
-
-/** Calls on a scheduler keep their order like those on a job. */
-function schedulerName(id: string): string {
-  return `repeat:${id}`;
 }

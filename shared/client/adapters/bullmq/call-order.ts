@@ -4,9 +4,13 @@
 // line and returns, or a producer starts many adds at once. Here a write can take several requests,
 // such as one for a large value, and a shorter write would overtake it. So a call waits for the
 // earlier ones on its jobs, adds reach the queue's writer in order, and a change of many jobs runs
-// by itself.
+// by itself. method-order.ts says which method does what.
 
 import { allSettled } from "../../../all-settled.ts";
+import { within } from "../../../process/timers.ts";
+
+/** How long a getter waits for earlier writes. On a full disk they are stuck, and it still works. */
+const EARLIER_WRITES_MS = 5_000;
 
 /** Consecutive calls of one kind keep their own order, and can share a commit. Not so "alone". */
 type Kind = "alone" | "together" | "inTurn";
@@ -62,6 +66,13 @@ export class CallOrder {
     this.#lastExclusive = ended;
     void ended.then(() => this.#lastExclusive === ended && (this.#lastExclusive = undefined));
     return result;
+  }
+
+  /** Lets a read see the writes that were called before it: all, or those of one job. */
+  async afterWrites<Result>(id: string | undefined, call: () => Promise<Result>): Promise<Result> {
+    const running = this.running(id);
+    await (running && within(running, EARLIER_WRITES_MS));
+    return await call();
   }
 
   /** Ends with the calls that have been made, or with those that can change this job. */
