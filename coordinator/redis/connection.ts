@@ -1,17 +1,14 @@
-// One TCP connection of the Redis port: pipelining, reply order and backpressure.
+// One TCP connection of the Redis port: pipelining and backpressure. Its output is in
+// reply-queue.ts, and how it ends in life-cycle.ts.
 //
 // Pipelined requests run concurrently, so the client library can batch them for the leader. It
 // preserves the order of requests for the same key.
 //
-// Reading pauses while a client has too many requests in flight, or does not read its replies. The
-// window starts small and grows with each small reply, because a pipeline of GETs might ask for
-// hundreds of large values. read-ahead.ts is for clients that read only after they have sent all.
+// Reading pauses while a client has too many requests in flight, or does not read its replies.
+// read-ahead.ts is for clients that read only after they have sent all.
 //
 // Reading continues behind a blocking command, because a disconnect only shows after all input. As
 // in Redis, a client that leaves while it is blocked pops nothing, and its later requests do not run.
-//
-// A client may close its socket without reading the replies. Redis has run its requests by then, so
-// those that have arrived still run here, unless they have waited for too long.
 //
 // Messages for a subscriber queue up with its replies. They cannot be paused without slowing down
 // other subscribers, so a subscriber that falls too far behind is disconnected.
@@ -22,10 +19,12 @@ import type { Backpressure, PausableConnection } from "../../shared/net/backpres
 import { COUNTED_BYTES_MIN, type Holder, type Reservation } from "../../shared/net/memory-budget.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
 import { keysIn } from "./commands/data-command.ts";
+import { LifeCycle } from "./life-cycle.ts";
 import type { RedisMetrics } from "./metrics.ts";
-import { type Frame, frameBytes, type SharedBuffer } from "./pubsub/frames.ts";
+import type { Frame } from "./pubsub/frames.ts";
 import { ReadAhead } from "./read-ahead.ts";
 import { failureOf, withinBudget } from "./replies.ts";
+import { LARGE_REPLY_BYTES, ReplyQueue } from "./reply-queue.ts";
 import {
   argsBytes,
   detached,
@@ -46,21 +45,12 @@ export const REQUEST_LIMITS: RequestLimits = { requestBytesMax: 8 * 1024 * 1024,
 const UNAUTHENTICATED_LIMITS: RequestLimits = { requestBytesMax: 16 * 1024, argsMax: 10 };
 const AUTH_MS_MAX = 10_000;
 
-/** The window of requests in flight per client: initially, at most, and after a large reply. */
-const WINDOW_INITIAL = 64;
-const WINDOW_MAX = 256;
-const WINDOW_AFTER_LARGE = 8;
-const LARGE_REPLY_BYTES = 64 * 1024;
 /** No further request starts while the client has this much output to read. */
 const UNREAD_BYTES_MAX = 1024 * 1024;
 /** How much input is buffered behind a blocking command. */
 const BEHIND_BLOCKING_BYTES_MAX = 8 * 1024 * 1024;
 /** A subscriber with more output to read is disconnected. The same as in Redis. */
 const SUBSCRIBER_UNREAD_BYTES_MAX = 32 * 1024 * 1024;
-/** How long a client may take to read the last reply and close the connection. */
-const LINGER_MS_MAX = 1_000;
-/** A client that has sent QUIT, or closed its side as `nc` does, may have many replies to read. */
-const LEAVING_MS_MAX = 30_000;
 /**
  * How long a request may have waited, and still start without its socket. A client that has timed
  * out goes on with a new connection, whose writes a late request would overwrite.
@@ -78,13 +68,6 @@ export interface ConnectionHost {
   /** The connection is being closed, because the client does not read. */
   fellBehind(reason: string): void;
   closed(): void;
-}
-
-interface PendingReply {
-  /** The encoded reply, or undefined while the request runs. */
-  text: string | undefined;
-  /** Set for a message or another push. `text` is then that of the frame. */
-  readonly frame?: Frame;
 }
 
 /** Of a read-modify-write command in flight. The batcher orders those with the same `batchKey`. */
@@ -107,21 +90,10 @@ export class RedisConnection implements PausableConnection, Holder {
   readonly #host: ConnectionHost;
   readonly #reader: RequestReader;
   readonly #readAhead: ReadAhead;
-  /** In the order of the requests. */
-  readonly #replies: PendingReply[] = [];
-  /**
-   * The reply to the latest exclusive request, which pushes overtake. A blocking command would
-   * delay messages, and the error of a SUBSCRIBE has to follow its confirmations.
-   */
-  #overtaken: PendingReply | undefined;
-  /** The size of the finished replies in `#replies`, without messages. */
-  #repliedBytes = 0;
-  /** The size of the messages in `#replies`. */
-  #pushedBytes = 0;
-  /** The part of the socket's unsent output that is charged to other receivers of the same buffers. */
-  #sharedBytes = 0;
+  readonly #replies: ReplyQueue;
+  readonly #life: LifeCycle;
+  readonly #authTimer: NodeJS.Timeout | undefined;
   #running = 0;
-  #window = WINDOW_INITIAL;
   /** Whether the request in flight excludes all others. */
   #isExclusive = false;
   #isBlocking = false;
@@ -133,31 +105,27 @@ export class RedisConnection implements PausableConnection, Holder {
   #fullSinceMs: number | undefined;
   #isPausedAsFull = false;
   #pauses = 0;
-  #hasPeerEnded = false;
-  /** Whether the socket has closed, and the connection stays for the requests that have arrived. */
-  #isAbandoned = false;
-  /** `ending`: accepts no more requests, and closes after the last reply. */
-  #state: "open" | "ending" | "ended" = "open";
-  #timer: NodeJS.Timeout | undefined;
 
   /** Starts reading. @param socket Must have the option `allowHalfOpen`. */
   constructor(socket: Socket, session: RedisSession, host: ConnectionHost) {
     this.peer = session.peer;
     this.#socket = socket;
     this.session = session;
-    session.isDisconnected = () => this.#hasPeerEnded || this.#state !== "open";
+    session.isDisconnected = () => this.#life.client !== "connected" || this.#life.port !== "open";
     session.close = () => this.end();
     session.expel = () => this.#expel();
     session.push = (frame) => this.#push(frame);
     this.#host = host;
     this.#reader = new RequestReader(session.isAuthenticated ? REQUEST_LIMITS : UNAUTHENTICATED_LIMITS);
     this.#readAhead = new ReadAhead(socket, this);
-    if (!session.isAuthenticated) this.#timer = setTimeout(() => this.destroy(), AUTH_MS_MAX);
+    this.#replies = new ReplyQueue(socket);
+    this.#life = new LifeCycle(socket, () => this.#released());
+    if (!session.isAuthenticated) this.#authTimer = setTimeout(() => this.destroy(), AUTH_MS_MAX);
     socket.setNoDelay(true);
     socket.setKeepAlive(true, KEEP_ALIVE_MS);
     socket.on("data", (chunk: Buffer) => this.#received(chunk));
     socket.on("drain", () => this.#flush(true));
-    socket.on("end", () => this.#peerEnded());
+    socket.on("end", () => this.#clientLeft("halfClosed"));
     socket.on("error", () => {}); // "close" follows
     socket.on("close", () => this.#socketClosed());
   }
@@ -168,10 +136,10 @@ export class RedisConnection implements PausableConnection, Holder {
 
   get heldBytes(): number {
     const socket = this.#socket;
-    if (socket.destroyed && this.#state === "ended") return 0;
+    if (socket.destroyed && this.#life.hasEnded) return 0;
     const waiting = this.#waiting === undefined ? 0 : argsBytes(this.#waiting);
     const input = this.#reader.heldBytes + socket.readableLength + waiting + this.session.name.length;
-    return input + this.#repliedBytes + this.#pushedBytes + Math.max(0, socket.writableLength - this.#sharedBytes);
+    return input + this.#replies.heldBytes;
   }
 
   get isWaiting(): boolean {
@@ -202,15 +170,13 @@ export class RedisConnection implements PausableConnection, Holder {
   }
 
   destroy(): void {
-    this.#state = "ended";
-    this.#replies.length = 0;
-    this.#socket.destroy();
-    if (this.#isAbandoned) this.#closed();
+    this.#replies.clear();
+    this.#life.destroy();
   }
 
   /** Accepts no more requests, sends the outstanding replies, and closes the connection. */
   end(): void {
-    if (this.#state === "open") this.#state = "ending";
+    this.#life.end();
     this.session.subscriptions.leave();
     this.#scheduleFlush();
   }
@@ -221,20 +187,20 @@ export class RedisConnection implements PausableConnection, Holder {
   }
 
   #received(chunk: Buffer): void {
-    if (this.#state !== "open") return;
+    if (this.#life.port !== "open") return;
     this.#reader.push(chunk);
     this.#proceed();
     this.#host.backpressure.memory.update(this, true);
   }
 
-  #peerEnded(): void {
-    this.#hasPeerEnded = true;
+  #clientLeft(how: "halfClosed" | "gone"): void {
+    this.#life.clientLeft(how);
     this.#proceed();
   }
 
   /** Starts buffered requests until the window is full. */
   #proceed(): void {
-    if (this.#isAbandoned && this.#isLate) this.end();
+    if (this.#life.client === "gone" && this.#isLate) this.end();
     let began = false;
     while (this.#hasCapacity) {
       const request = this.#waiting ?? this.#read();
@@ -245,34 +211,28 @@ export class RedisConnection implements PausableConnection, Holder {
     // It is not sending a large request now, so others may.
     this.#host.backpressure.received(this, 0, false);
     // With no input buffered, keep reading in order to notice a disconnect.
-    this.#setFull(this.#state === "open" && (this.#waiting !== undefined || this.#reader.bufferedBytes > 0));
+    this.#setFull(this.#life.port === "open" && (this.#waiting !== undefined || this.#reader.bufferedBytes > 0));
   }
 
   get #hasCapacity(): boolean {
-    if (this.#state !== "open" || this.#isExclusive || this.#replies.length >= this.#window) return false;
+    if (this.#life.port !== "open" || this.#isExclusive || this.#replies.isFull) return false;
     if (this.#running > 0 && this.#host.running.isFull) return false;
-    return this.#isAbandoned || this.#socket.writableLength < UNREAD_BYTES_MAX;
+    return this.#life.client === "gone" || this.#socket.writableLength < UNREAD_BYTES_MAX;
   }
 
   get #isLate(): boolean {
     return this.#fullSinceMs === undefined || monotonicMs() - this.#fullSinceMs > ABANDONED_MS_MAX;
   }
 
-  get #unsentBytes(): number {
-    return this.#repliedBytes + this.#pushedBytes + this.#socket.writableLength;
-  }
-
   #read(): readonly string[] | undefined {
-    while (this.#state === "open") {
+    while (this.#life.port === "open") {
       try {
         return this.#reader.next();
       } catch (error) {
         if (!(error instanceof RedisError)) throw error;
         this.#warn(undefined, error.message, []);
         const refusal = encode(this.session.refuse(error.message), this.session.version);
-        const text = this.session.skipsReply() ? "" : refusal;
-        this.#replies.push({ text });
-        this.#repliedBytes += text.length;
+        this.#replies.fill(this.#replies.reserve(), this.session.skipsReply() ? "" : refusal);
         if (error instanceof ProtocolError) this.end();
         else this.#scheduleFlush();
       }
@@ -282,8 +242,8 @@ export class RedisConnection implements PausableConnection, Holder {
 
   #awaitMore(began: boolean): void {
     this.#setFull(false);
-    if (this.#hasPeerEnded) this.end();
-    if (this.#state === "open") this.#host.backpressure.received(this, this.#reader.bufferedBytes, !began);
+    if (this.#life.client !== "connected") this.end();
+    if (this.#life.port === "open") this.#host.backpressure.received(this, this.#reader.bufferedBytes, !began);
   }
 
   #setFull(isFull: boolean): void {
@@ -315,10 +275,9 @@ export class RedisConnection implements PausableConnection, Holder {
     this.#waiting = mustWait ? request : undefined;
     if (mustWait) return false;
     const beganAtMs = monotonicMs();
-    const pending: PendingReply = { text: undefined };
-    this.#replies.push(pending);
-    // EXEC may contain HELLO, which changes how pushes are encoded.
-    if (isExclusive && name !== "exec") this.#overtaken = pending;
+    // A blocking command would delay messages, and the error of a SUBSCRIBE has to follow its
+    // confirmations. But EXEC may contain HELLO, which changes how pushes are encoded.
+    const pending = this.#replies.reserve(isExclusive && name !== "exec");
     const ticket = session.publisher.order.begin();
     const cost = costOf(command, args);
     const reservation = cost.bytes < COUNTED_BYTES_MIN ? undefined : session.port.reserve();
@@ -328,10 +287,13 @@ export class RedisConnection implements PausableConnection, Holder {
     const isSilent = session.skipsReply();
     const ended = (result: Reply): void => {
       reservation?.release();
-      const sent = withinBudget(result, () => this.#unsentBytes, command?.writes === true || name === "exec");
+      const sent = withinBudget(result, () => this.#replies.unsentBytes, command?.writes === true || name === "exec");
       // EXEC may contain HELLO.
-      const isUnwanted = isSilent || result === NO_REPLY || this.#state === "ended";
-      this.#replied(pending, isUnwanted ? "" : encode(sent, isExclusive ? session.version : version));
+      const isUnwanted = isSilent || result === NO_REPLY || this.#life.hasEnded;
+      const text = isUnwanted ? "" : encode(sent, isExclusive ? session.version : version);
+      this.#replies.fill(pending, text);
+      // Many clients can get a large reply in one event loop iteration: the flush is too late.
+      if (text.length >= LARGE_REPLY_BYTES) this.#host.backpressure.memory.update(this, false);
       session.publisher.order.end(ticket);
       if (isFailure(sent)) this.#warn(request[0], sent.error, queued ?? (command ? [{ command, args }] : []));
       if (command) this.#host.metrics.record(name, sent, monotonicMs() - beganAtMs);
@@ -374,13 +336,6 @@ export class RedisConnection implements PausableConnection, Holder {
     return this.session.execute(cost.kind === "blocking" ? request.map(detached) : request, name);
   }
 
-  #replied(pending: PendingReply, text: string): void {
-    pending.text = text;
-    this.#repliedBytes += text.length;
-    // Many clients can get a large reply in one event loop iteration: the flush is too late.
-    if (text.length >= LARGE_REPLY_BYTES) this.#host.backpressure.memory.update(this, false);
-  }
-
   /** Adds only one promise, because each costs as much as parsing the request. */
   #trackRunning(reply: Promise<Reply>, ended: (reply: Reply) => void, { cost, isExclusive, lock }: Claims): void {
     this.#running++;
@@ -393,7 +348,7 @@ export class RedisConnection implements PausableConnection, Holder {
       this.#running--;
       this.#host.running.ended(cost);
       this.#isExclusive = false;
-      if (this.#isBlocking && this.#hasPeerEnded && result === NULL_ARRAY) this.end();
+      if (this.#isBlocking && this.#life.client !== "connected" && result === NULL_ARRAY) this.end();
       this.#isBlocking = false;
       if (lock) this.#keyLocks.delete(lock);
       if (cost.kind === "large") this.#host.backpressure.resumeWaiting();
@@ -401,20 +356,14 @@ export class RedisConnection implements PausableConnection, Holder {
   }
 
   #authenticated(): void {
-    clearTimeout(this.#timer);
+    clearTimeout(this.#authTimer);
     this.#reader.limits = REQUEST_LIMITS;
   }
 
   #push(frame: Frame): void {
     if (this.#socket.destroyed) return;
-    this.#pushedBytes += frameBytes(frame);
-    if (this.#pushedBytes + this.#socket.writableLength > SUBSCRIBER_UNREAD_BYTES_MAX)
-      return this.#fellBehind("it reads its messages too slowly");
-    const push = { text: frame.text, frame };
-    const last = this.#replies.at(-1);
-    if (last === this.#overtaken && last !== undefined && last.text === undefined) this.#replies.splice(-1, 0, push);
-    else this.#replies.push(push);
-    this.#scheduleFlush();
+    if (this.#replies.push(frame) > SUBSCRIBER_UNREAD_BYTES_MAX) this.#fellBehind("it reads its messages too slowly");
+    else this.#scheduleFlush();
   }
 
   /** Coalesces the replies of one event loop iteration into one write. */
@@ -429,72 +378,31 @@ export class RedisConnection implements PausableConnection, Holder {
 
   /** @param hasDrained Whether the client has read all of its output. */
   #flush(hasDrained = false): void {
-    if (this.#state === "ended") return;
-    const unfinished = this.#replies.findIndex(({ text }) => text === undefined);
-    const count = unfinished < 0 ? this.#replies.length : unfinished;
-    const replies = this.#replies.splice(0, count);
-    this.#write(replies);
-    const hasLarge = replies.some(({ text = "" }) => text.length >= LARGE_REPLY_BYTES);
-    this.#window = hasLarge ? WINDOW_AFTER_LARGE : Math.min(this.#window + count, WINDOW_MAX);
-    if (this.#state === "ending" && this.#replies.length === 0) this.#close();
-    else if (this.#fullSinceMs !== undefined || this.#hasPeerEnded) this.#proceed();
+    if (this.#life.hasEnded) return;
+    this.#replies.flush();
+    if (this.#life.port === "ending" && this.#replies.isEmpty) this.#close();
+    else if (this.#fullSinceMs !== undefined || this.#life.client !== "connected") this.#proceed();
     this.#host.backpressure.memory.update(this, hasDrained);
   }
 
-  #write(replies: readonly PendingReply[]): void {
-    let output = "";
-    for (const { text = "", frame } of replies) {
-      output += text;
-      if (frame === undefined) {
-        this.#repliedBytes -= text.length;
-        continue;
-      }
-      this.#pushedBytes -= frameBytes(frame);
-      if (frame.shared === undefined) continue;
-      this.#socket.write(output, "latin1");
-      output = "";
-      this.#writeShared(frame.shared);
-    }
-    if (output !== "") this.#socket.write(output, "latin1");
-  }
-
-  /** The port's memory budget counts a shared buffer once, not once for each receiver. */
-  #writeShared({ buffer, receivers }: SharedBuffer): void {
-    const othersBytes = buffer.length - Math.ceil(buffer.length / receivers);
-    this.#sharedBytes += othersBytes;
-    this.#socket.write(buffer, () => (this.#sharedBytes -= othersBytes));
-  }
-
-  /**
-   * Keeps reading and ignores the input. Closing a socket with unread input would reset it, and the
-   * client would lose the last replies.
-   */
   #close(): void {
-    if (this.#isAbandoned) return this.#closed();
-    this.#state = "ended";
-    clearTimeout(this.#timer);
+    clearTimeout(this.#authTimer);
     this.#readAhead.unblocked();
-    const isLeaving = this.#hasPeerEnded || (this.session.hasQuit && this.#socket.writableLength > 0);
-    this.#timer = setTimeout(() => this.destroy(), isLeaving ? LEAVING_MS_MAX : LINGER_MS_MAX);
-    this.#socket.resume();
-    this.#socket.end();
+    this.#life.close(this.session.hasQuit);
   }
 
   #socketClosed(): void {
     const { peer, session } = this;
-    const hasBacklog = this.#state === "open" && this.#fullSinceMs !== undefined && !this.#isBlocking;
+    const hasBacklog = this.#life.port === "open" && this.#fullSinceMs !== undefined && !this.#isBlocking;
     if (hasBacklog && session.isAuthenticated) session.port.warnings.abandoned(peer);
-    if (this.#state !== "open" || this.#isLate) return this.#closed();
-    this.#isAbandoned = true;
+    if (this.#life.port !== "open" || this.#isLate) return this.#life.release();
     // A paused socket keeps what it has read.
     for (let chunk: unknown; (chunk = this.#socket.read()) instanceof Buffer;) this.#reader.push(chunk);
-    this.#peerEnded();
+    this.#clientLeft("gone");
   }
 
-  #closed(): void {
-    this.#state = "ended";
-    this.#isAbandoned = false;
-    clearTimeout(this.#timer);
+  #released(): void {
+    clearTimeout(this.#authTimer);
     this.session.closed();
     this.#host.backpressure.closed(this);
     this.#host.backpressure.memory.release(this);
