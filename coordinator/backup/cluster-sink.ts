@@ -114,7 +114,6 @@ export class ClusterSink implements Sink {
 
   async mark(cursor: string, _ageMs?: number, applications?: readonly Application[]): Promise<boolean> {
     if (this.released.aborted) return true;
-    await this.settle(); // the checkpoint must not pass a head that is only in memory
     if (this.#seen) await this.#deleteOthers(this.#seen);
     this.#seen = undefined;
     await this.#saveCheckpoint(cursor);

@@ -16,7 +16,7 @@ import { durationText } from "../../shared/text.ts";
 import { ApplicationsWriter } from "./folder/applications-file.ts";
 import { type Chain, timeOf, verifyChain } from "./folder/chain.ts";
 import { ChainGuard } from "./folder/chain-guard.ts";
-import { FileWriter, replaceFile, syncFolder } from "./folder/file-writer.ts";
+import { FileWriter, NAME_FILE, replaceFile, syncFolder } from "./folder/file-writer.ts";
 import { applicationsReference, fileName, type BackupFile, TRAILER } from "./folder/format.ts";
 import { FolderLock } from "./folder/lock.ts";
 import { FolderReader, isMissing, isSystemError } from "./folder/reader.ts";
@@ -24,7 +24,6 @@ import type { Sink } from "./follower.ts";
 import { mergeOldFiles } from "./folder/retention.ts";
 import { DamageError, type VerifiedFile } from "./folder/verify-file.ts";
 
-const NAME_FILE = "follower.name";
 /** While nothing changes. It shows that a follower was running. */
 const IDLE_MARK_MS = 60_000;
 const HOUR_MS = 3_600_000;

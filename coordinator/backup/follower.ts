@@ -38,7 +38,7 @@ export interface Sink {
   /** Starts a full sync: its content is out of date, and all current entries follow. */
   begin(): Promise<void>;
   write(changes: readonly WatchedChange[]): Promise<void>;
-  /** Called at every cursor, also at those that get no mark: no transaction is incomplete now. */
+  /** Called at every cursor, and so before every mark: no transaction is incomplete now. */
   settle(): Promise<void>;
   /**
    * What was written so far is a consistent snapshot (W6). Resolves when that is durable, and the

@@ -11,11 +11,10 @@ import { KvError } from "../../../shared/errors.ts";
 import { type Application, parseApplications } from "../../../shared/model/applications.ts";
 import { isSameTable } from "../../../shared/protocol/application-transfer.ts";
 import type { SavedApplications } from "../snapshot.ts";
-import { replaceFile } from "./file-writer.ts";
+import { APPLICATIONS_FILE, replaceFile } from "./file-writer.ts";
 import { fingerprintOf, FolderReader, isMissing, isSystemError } from "./reader.ts";
 import { DamageError } from "./verify-file.ts";
 
-export const APPLICATIONS_FILE = "applications.json";
 /** Several times the largest table. */
 const FILE_BYTES_MAX = 4 * 1024 * 1024;
 const CHECKSUM_CHARS = 16;

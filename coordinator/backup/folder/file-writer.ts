@@ -12,7 +12,13 @@ import { type Change, changeLine, fileName, type BackupFile, markLine } from "./
 import { isMissing } from "./reader.ts";
 import type { VerifiedFile } from "./verify-file.ts";
 
+export const APPLICATIONS_FILE = "applications.json";
+export const LEASE_FILE = "follower.lease";
+export const NAME_FILE = "follower.name";
 const PART = ".part";
+/** Other programs, such as browsers and `export`, also end their unfinished files with `.part`. */
+const STEMS = ["whole", "changes", APPLICATIONS_FILE, LEASE_FILE, NAME_FILE] as const;
+type Stem = (typeof STEMS)[number];
 
 export class FileWriter {
   readonly kind: BackupFile["kind"];
@@ -106,17 +112,16 @@ export class FileWriter {
 }
 
 /** Unique, so that two followers never write into the same new file. */
-function temporaryName(stem: string): string {
+function temporaryName(stem: Stem): string {
   return `${stem}-${randomUUID().slice(0, 8)}${PART}`;
 }
 
-/** Other programs, such as browsers and `export`, also end their unfinished files with `.part`. */
-const TEMPORARY_NAME = /^(?:whole|changes|follower\.\w+|applications\.json)-[\da-f]{8}\.part$/;
-
 /** Those of a follower that was killed. */
 export async function removeTemporaryFiles(folder: string): Promise<void> {
-  for (const name of await readdir(folder))
-    if (TEMPORARY_NAME.test(name)) await rm(path.join(folder, name), { force: true });
+  for (const name of await readdir(folder)) {
+    const stem = /^(.+)-[\da-f]{8}\.part$/.exec(name)?.[1];
+    if (STEMS.some((own) => own === stem)) await rm(path.join(folder, name), { force: true });
+  }
 }
 
 /** A backup may be on a network file system, and some of them neither need nor allow this sync. */
@@ -129,7 +134,7 @@ export async function syncFolder(folder: string): Promise<void> {
 }
 
 /** Replaces a small file atomically and durably. */
-export async function replaceFile(folder: string, name: string, text: string): Promise<void> {
+export async function replaceFile(folder: string, name: Stem, text: string): Promise<void> {
   const temporary = path.join(folder, temporaryName(name));
   try {
     const handle = await open(temporary, "wx", 0o600);

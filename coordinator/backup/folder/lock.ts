@@ -14,10 +14,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { KvError } from "../../../shared/errors.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { DirectoryInUseError, type DirectoryLock, lockDirectory } from "../../../shared/process/directory-lock.ts";
-import { removeTemporaryFiles, replaceFile } from "./file-writer.ts";
+import { LEASE_FILE, removeTemporaryFiles, replaceFile } from "./file-writer.ts";
 import { isMissing } from "./reader.ts";
 
-export const LEASE_FILE = "follower.lease";
 const RENEW_MS = 1_000;
 const EXPIRY_MS = 5_000;
 const POLL_MS = 100;

@@ -4,7 +4,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { promisify } from "node:util";
 import { expect, test } from "vitest";
-import { APPLICATIONS_FILE } from "../../../coordinator/backup/folder/applications-file.ts";
+import { APPLICATIONS_FILE } from "../../../coordinator/backup/folder/file-writer.ts";
 import { stateAt } from "../../../coordinator/backup/folder/point-in-time.ts";
 import { startCluster } from "../../../coordinator/testing/cluster.ts";
 import { backupNames } from "../../coordinator/backup/backup-folders.ts";

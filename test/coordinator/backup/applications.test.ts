@@ -6,7 +6,7 @@ import fc from "fast-check";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { ClusterSink } from "../../../coordinator/backup/cluster-sink.ts";
 import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
-import { APPLICATIONS_FILE } from "../../../coordinator/backup/folder/applications-file.ts";
+import { APPLICATIONS_FILE } from "../../../coordinator/backup/folder/file-writer.ts";
 import { backupFiles, stateAt } from "../../../coordinator/backup/folder/point-in-time.ts";
 import { Follower, type Sink } from "../../../coordinator/backup/follower.ts";
 import { switchOver } from "../../../coordinator/backup/switchover.ts";

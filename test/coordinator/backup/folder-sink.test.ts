@@ -4,7 +4,7 @@ import os from "node:os";
 import path from "node:path";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
-import { LEASE_FILE } from "../../../coordinator/backup/folder/lock.ts";
+import { LEASE_FILE } from "../../../coordinator/backup/folder/file-writer.ts";
 import { FolderReader } from "../../../coordinator/backup/folder/reader.ts";
 import { stateAt } from "../../../coordinator/backup/folder/point-in-time.ts";
 import { BLOCK_BYTES } from "../../../coordinator/backup/folder/verify-file.ts";
