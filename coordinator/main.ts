@@ -17,6 +17,7 @@ import { nearest } from "./shell/complete.ts";
 import { exitStatusOf, messageOf, UsageError } from "./shell/failure.ts";
 import { failOnShortWrites, flushed, shownOn } from "./shell/io/output.ts";
 import { runOneShot, runShell } from "./shell/io/shell.ts";
+import { refusalStatus } from "../shared/process/command-line.ts";
 import { tuneGarbageCollection } from "../shared/process/garbage-collection.ts";
 import { refuseOnWindows } from "../shared/process/windows.ts";
 import { heedNohup } from "../shared/process/signals.ts";
@@ -36,7 +37,7 @@ export async function main(argv: readonly string[]): Promise<void> {
     status = await run(flags, words);
   } catch (error) {
     process.stderr.write(shownOn(process.stderr, `runtime: ${messageOf(error)}\n`));
-    status = exitStatusOf(error, { writes: false }) === 2 ? 2 : 1;
+    status = exitStatusOf(error, { writes: false }) === 2 ? 2 : words[0] === "redis" ? refusalStatus(error) : 1;
   }
   await flushed(process.stdout);
   // EPIPE only means that the reader has closed the pipe (`| head -1`).

@@ -8,6 +8,15 @@ import { type Command, InvalidArgumentError } from "commander";
 import { type Address, formatAddress, parseAddress } from "../model/address.ts";
 import { IS_WINDOWS } from "./windows.ts";
 
+/** How a child of `up` reports EADDRINUSE, so that `up` can try another port. */
+export const PORT_TAKEN_STATUS = 98;
+
+/** The exit status of a node or a Redis port that cannot start. */
+export function refusalStatus(error: unknown): number {
+  const isTaken = (error as NodeJS.ErrnoException | undefined)?.code === "EADDRINUSE";
+  return isTaken && process.argv.includes("--with-parent") ? PORT_TAKEN_STATUS : 1;
+}
+
 /** @param start How to start the program, for error messages: `./runtime`. */
 export function addCommonBehaviour(command: Command, start: string): Command {
   return command

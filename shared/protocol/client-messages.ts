@@ -294,6 +294,8 @@ export type OperationPhase = "queued" | "moving" | "waiting" | "cancelling" | "d
 export interface OperationStatus {
   readonly operation: string;
   readonly kind: OperationChange["op"];
+  /** The node that `addnode` adds. Older leaders omit it. */
+  readonly node?: NodeId;
   /** As typed: `addnode C 127.0.0.1:5003`. */
   readonly command: string;
   readonly phase: OperationPhase;

@@ -1,10 +1,12 @@
 // One storage node as a real process: its ready line, its answers on the port, and how it ends.
-import { spawnSync } from "node:child_process";
+import { spawn, spawnSync } from "node:child_process";
+import { once } from "node:events";
 import fs from "node:fs";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterEach, describe, expect, test } from "vitest";
 import { STORED_LINE_BYTES_MAX } from "../../shared/limits.ts";
+import { PORT_TAKEN_STATUS } from "../../shared/process/command-line.ts";
 import { LONG } from "../support/long.ts";
 import { killProcess, type NodeProcess, RawLink, startNode, startProgram } from "../support/processes/node-process.ts";
 import { stateWith } from "../support/states.ts";
@@ -148,6 +150,18 @@ describe("a start that fails", () => {
     const { port } = await start().ready;
     expect(await refusalOf(String(port), "--data-dir", "there")).toContain(`127.0.0.1:${port} is already in use`);
     await startNode(["0", "--data-dir", "there"], folder).ready;
+  });
+
+  test("a child of `up` reports a port that is in use by its exit status", async () => {
+    const taken = String((await start().ready).port);
+    for (const ports of [[taken], ["0", "--http", taken]]) {
+      // Its standard input must stay open, or it would stop.
+      const child = spawn(process.execPath, [NODE_SERVER, ...ports, "--data-dir", "there", "--with-parent"], {
+        cwd: folder,
+        env: { ...process.env, HOLDFAST_SKIP_BUILD: "1" },
+      });
+      expect(await once(child, "exit")).toEqual([PORT_TAKEN_STATUS, null]);
+    }
   });
 
   test("a data directory that cannot be created is refused", async () => {

@@ -93,12 +93,12 @@ async function replicated(cluster: GrowingCluster, report: (status: OperationSta
 function throttled(progress: (text: string) => void): (status: OperationStatus) => void {
   let last = { operation: "", at: 0 };
   return (status) => {
-    const { operation, command, slotsTotal, notes = [] } = status;
+    const { operation, node, command, slotsTotal, notes = [] } = status;
     const at = performance.now();
     if (slotsTotal === 0 && notes.length === 0) return;
     if (operation === last.operation && at - last.at < PROGRESS_EVERY_MS) return;
     last = { operation, at };
-    const what = command.split(" ", 2).join(" "); // without the address
+    const what = node === undefined ? command : `addnode ${node}`; // without the address
     progress(safeText(`${what}: ${notes[0] ?? progressText(status)}`));
   };
 }

@@ -8,6 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { UP_DIRECTORY } from "../../../shared/client/connection/default-cluster.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { NODES_MAX } from "../../../shared/limits.ts";
+import { PORT_TAKEN_STATUS } from "../../../shared/process/command-line.ts";
 import { lockHolder } from "../../../shared/process/directory-lock.ts";
 import type { ClusterId, NodeId } from "../../../shared/model/record.ts";
 import {
@@ -23,7 +24,7 @@ import { logFileOf } from "../connect.ts";
 import type { RunningNode } from "./control-socket.ts";
 import { nodesWithData } from "./copied-directory.ts";
 import type { Flags } from "../flags.ts";
-import { freePortLike, knownPorts, PORT_STEP, type Ports, rememberPorts } from "./local-ports.ts";
+import { freePortLike, isFree, knownPorts, PORT_STEP, type Ports, rememberPorts } from "./local-ports.ts";
 
 const FIRST_PORT = 5001;
 /** For metrics. */
@@ -37,8 +38,6 @@ const LOCKED_MS_MAX = 10_000;
 const RETRY_MS = 100;
 /** Other clusters may start concurrently, and race for the same ports. */
 const PORT_ATTEMPTS_MAX = 50;
-/** Part of a child's error message after EADDRINUSE. */
-export const PORT_TAKEN = "is already in use";
 
 export interface LocalNode {
   readonly id: NodeId;
@@ -193,9 +192,9 @@ export class LocalNodes {
         return { id, address: `127.0.0.1:${port}`, http };
       }
       this.#running.delete(id);
-      if (!problem.includes(PORT_TAKEN) || attempt >= PORT_ATTEMPTS_MAX)
+      if (child.exitCode !== PORT_TAKEN_STATUS || attempt >= PORT_ATTEMPTS_MAX)
         throw new KvError("NODE_UNREACHABLE", `node ${id} did not start: ${problem}`);
-      if (http !== undefined && problem.includes(`:${http} ${PORT_TAKEN}`)) http = await freePortLike(http + PORT_STEP);
+      if (http !== undefined && !(await isFree(http))) http = await freePortLike(http + PORT_STEP);
       else port = await freePortLike(port + PORT_STEP);
     }
   }

@@ -77,7 +77,7 @@ function tooFew(first: number): KvError {
   return new KvError("NODE_UNREACHABLE", `there are not enough free ports from ${first} on`);
 }
 
-async function isFree(port: number): Promise<boolean> {
+export async function isFree(port: number): Promise<boolean> {
   if (await hasHiddenListener({ host: "127.0.0.1", port })) return false;
   const probe = createServer();
   probe.listen(port, "127.0.0.1");

@@ -1,6 +1,7 @@
 // The Redis port of `./runtime up --redis`, as a child process.
 
 import { KvError } from "../../../shared/errors.ts";
+import { PORT_TAKEN_STATUS } from "../../../shared/process/command-line.ts";
 import {
   type Child,
   COMMAND_COLUMNS,
@@ -12,7 +13,6 @@ import {
   stopChild,
 } from "./child-process.ts";
 import { DEFAULT_HOST, type Flags } from "../flags.ts";
-import { PORT_TAKEN } from "./local-nodes.ts";
 import { freePorts } from "./local-ports.ts";
 
 type Given = Pick<Flags, "host" | "security" | "securityArguments" | "database0For">;
@@ -35,7 +35,7 @@ export class LocalRedis {
   async ready(died: () => void): Promise<void> {
     const { problem } = await readyOrProblem(this.#child);
     if (problem !== undefined) {
-      const [free] = problem.includes(PORT_TAKEN) ? await freePorts(this.#port + 1, 1) : [];
+      const [free] = this.#child.exitCode === PORT_TAKEN_STATUS ? await freePorts(this.#port + 1, 1) : [];
       const advice = free === undefined ? "" : `, such as ./runtime up --redis ${free}`;
       throw new KvError("NODE_UNREACHABLE", `the Redis port did not start: ${problem}${advice}`);
     }

@@ -7,6 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Session } from "../../../shared/client/connection/session.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
+import type { OperationStatus } from "../../../shared/protocol/client-messages.ts";
 
 const POLL_MS = 100;
 /** Enough for a new cluster. One with much data serves while it is copied. */
@@ -15,23 +16,17 @@ const WAIT_MS_MAX = 10_000;
 /** @returns the nodes that are still being added, as far as a leader has said */
 export async function waitForAdditions(openLeader: () => Promise<Session>): Promise<readonly NodeId[]> {
   const until = performance.now() + WAIT_MS_MAX;
-  let nodes: readonly NodeId[] = [];
+  let additions: readonly OperationStatus[] = [];
   try {
     await using session = await openLeader();
     for (;;) {
-      nodes = await beingAdded(session);
-      if (nodes.length === 0 || performance.now() >= until) break;
+      const { operations } = await session.call({ op: "ops" });
+      additions = operations.filter(({ kind, endedAgoMs }) => kind === "addnode" && endedAgoMs === undefined);
+      if (additions.length === 0 || performance.now() >= until) break;
       await sleep(POLL_MS);
     }
   } catch (error) {
     if (!(error instanceof KvError)) throw error;
   }
-  return nodes;
-}
-
-async function beingAdded(session: Session): Promise<NodeId[]> {
-  const { operations } = await session.call({ op: "ops" });
-  return operations
-    .filter(({ kind, endedAgoMs }) => kind === "addnode" && endedAgoMs === undefined)
-    .map(({ command }) => command.split(" ")[1] as NodeId);
+  return additions.flatMap(({ node }) => node ?? []);
 }

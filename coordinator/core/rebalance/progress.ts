@@ -45,6 +45,7 @@ export class OperationProgress {
     return {
       operation: id,
       kind: change.op,
+      ...(change.op === "addnode" && { node: change.node }),
       command: commandOf(change),
       phase: this.phase,
       slotsMoved: this.slotsMoved,

@@ -31,6 +31,7 @@ function compared(world: World, change: Message): Message {
   const before = keysOf(world);
   const done = world.ask(change);
   expect(done).toMatchObject({ phase: "done", slotsMoved: planned["slots"], command: planned["command"] });
+  expect(done["node"]).toBe(change["op"] === "addnode" ? change["node"] : undefined);
   const after = keysOf(world);
   for (const { id, keysIn, keysOut, slotsAfter } of planned["nodes"] as Message[]) {
     expect(after.get(id) ?? 0, `keys of ${String(id)}`).toBe((before.get(id) ?? 0) + Number(keysIn) - Number(keysOut));
