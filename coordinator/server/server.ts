@@ -32,6 +32,7 @@ import { Clients, type LocalClient } from "./client-connections.ts";
 import type { ClusterFile } from "../../shared/model/cluster-state.ts";
 import { Coordinator, type CoordinatorEffect, type CoordinatorEvent } from "../core/coordinator.ts";
 import type { EtcdRequest } from "../core/election/etcd-calls.ts";
+import { ATTEMPT_MS_MAX } from "../core/election/hand-over.ts";
 import { EtcdGateway } from "./etcd/gateway.ts";
 import type { EtcdLocation } from "./etcd/location.ts";
 import type { CoordinatorFiles } from "./state-files.ts";
@@ -43,8 +44,8 @@ import { type Answer, type Channel, CHANNELS } from "../core/replicas/link.ts";
 import type { Gauges } from "../core/requests/status.ts";
 
 const CONNECTIONS_MAX = 10_000;
-/** A stopping leader waits this long for a standby to take over. */
-const HAND_OVER_MS_MAX = 3_000;
+/** A stopping leader waits for one attempt to hand over, and for time to resign if that fails. */
+const HAND_OVER_MS_MAX = ATTEMPT_MS_MAX + 300;
 /** It then refuses the requests that were on their way. A close would leave their outcome unknown. */
 const LAME_DUCK_MS = 250;
 /** The leader lists a disconnected standby until its poll ends, with the next heartbeat. */

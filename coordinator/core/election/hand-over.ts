@@ -3,6 +3,7 @@
 // over. If none does, it resumes.
 
 import { KvError } from "../../../shared/errors.ts";
+import { HEARTBEAT_MS, LEADER_TIMEOUT_MS } from "../../../shared/limits.ts";
 import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
 import { type Coroutine, Future, gather, run, sleep, wait } from "../coroutine.ts";
 import type { Epoch } from "../epoch.ts";
@@ -10,10 +11,13 @@ import type { Links } from "../replicas/links.ts";
 import type { Sequencer } from "../sequencer/sequencer.ts";
 import type { StandbyList } from "./standby-list.ts";
 
-const ROLL_CALL_MS = 1_500;
-const DRAIN_MS = 200;
-const TAKE_OVER_MS = 1_000;
-const CONFIRM_MS = 2_000;
+/** As in Raft, the successor has one election timeout. */
+const TAKE_OVER_MS = LEADER_TIMEOUT_MS;
+const ROLL_CALL_MS = 1.5 * TAKE_OVER_MS;
+const DRAIN_MS = HEARTBEAT_MS;
+const CONFIRM_MS = 2 * TAKE_OVER_MS;
+/** The longest that one attempt takes. */
+export const ATTEMPT_MS_MAX = ROLL_CALL_MS + DRAIN_MS + TAKE_OVER_MS;
 const POLL_MS = 20;
 
 interface HandOverHost {

@@ -7,7 +7,7 @@ import { type CertificateReport, parseReport } from "../../../shared/model/certi
 import { encodeState } from "../../../shared/model/cluster-state.ts";
 import { type Coroutine, type Future, run, sleep, wait } from "../coroutine.ts";
 import { errorAnswer, KvError } from "../../../shared/errors.ts";
-import { HEARTBEAT_MS } from "../../../shared/limits.ts";
+import { HEARTBEAT_MS, LEADER_TIMEOUT_MS } from "../../../shared/limits.ts";
 import type { FollowAnswer } from "../../../shared/protocol/client-messages.ts";
 import type { RequestOf } from "../../../shared/protocol/operations.ts";
 import { type Ballot, compare, type OwnerId, ZERO } from "../../../shared/model/record.ts";
@@ -19,11 +19,11 @@ import type { ClientNumber } from "../sequencer/operation.ts";
 
 const POLL_MS = 20;
 /** A standby that has not polled for this long is gone. */
-const STANDBY_TIMEOUT_MS = 2_000;
+const STANDBY_TIMEOUT_MS = 2 * LEADER_TIMEOUT_MS;
 const STANDBYS_MAX = 64;
+const PROBE_TIMEOUT_MS = LEADER_TIMEOUT_MS;
 /** A new standby is unreachable if it still polls after this time, but has answered no probe. */
-const UNREACHABLE_AFTER_MS = 3_000;
-const PROBE_TIMEOUT_MS = 1_000;
+const UNREACHABLE_AFTER_MS = 3 * PROBE_TIMEOUT_MS;
 
 interface StandbyListHost {
   readonly links: Links;

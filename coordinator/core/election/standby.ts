@@ -6,6 +6,7 @@
 // over, or has lost its majority (C10), the standby tries to win again. It needs no data for that,
 // only addresses, because voters or etcd keep the cluster state.
 
+import { LEADER_DISCONNECTED_MS, LEADER_TIMEOUT_MS } from "../../../shared/limits.ts";
 import type { CertificateReport } from "../../../shared/model/certificates.ts";
 import { type ClusterState, decodeState, STATE_FORMAT } from "../../../shared/model/cluster-state.ts";
 import { type Coroutine, sleep, wait } from "../coroutine.ts";
@@ -20,7 +21,7 @@ import type { Voters } from "./voters.ts";
 
 const RETRY_MS = 150;
 /** Randomized election timeout, between this and twice as much, so that one standby is first. */
-const LEADER_SILENT_MS_MIN = 1_000;
+const LEADER_SILENT_MS_MIN = LEADER_TIMEOUT_MS;
 /**
  * That doubles for each silent leader in the last minute, up to a factor of four. On an overloaded
  * machine, every leader is silent now and then.
@@ -33,7 +34,7 @@ const LATE_MS = 100;
  * The election timeout after the connection has closed. Voters wait about as long before they
  * support a candidate (V4).
  */
-const DISCONNECTED_MS = 120;
+const DISCONNECTED_MS = LEADER_DISCONNECTED_MS + 20;
 const POLL_MS = 20;
 /** After a restart, voters or etcd name this address as the leader's for a few seconds at most. */
 const PREDECESSOR_MS_MAX = 10_000;
