@@ -107,7 +107,7 @@ async function inspect(flags: Flags, address: string): Promise<RespondingNode | 
     if (error instanceof KvError && ["UNAUTHORIZED", "FORBIDDEN"].includes(error.code)) throw error;
     return undefined; // it counts as missing
   });
-  return answer && ({ ...answer, address } as unknown as RespondingNode);
+  return answer && ({ ...answer, address } as RespondingNode);
 }
 
 /** @throws KvError */
@@ -118,7 +118,7 @@ async function ask(
 ): Promise<Readonly<Record<string, unknown>>> {
   await using session = await openSession(address, { timeoutMs: ANSWER_TIMEOUT_MS, credentials: security.credentials });
   // The type of `call` only knows the requests of clients, not those for voters.
-  return await session.call(message as unknown as { readonly op: "ping" });
+  return await session.call(message as { readonly op: "ping" });
 }
 
 /** Runs both Paxos phases (prepare, accept) on every new voter. @throws KvError if one refuses */

@@ -493,7 +493,7 @@ function checkSize(bytes: number, bytesMax: number): void {
 
 function checkText(text: string, what: string, hint = ""): void {
   // Every supported Node.js has `isWellFormed`, but the ES2023 types do not.
-  if ((text as unknown as { isWellFormed(): boolean }).isWellFormed()) return;
+  if ((text as string & { isWellFormed(): boolean }).isWellFormed()) return;
   throw bad(`${what} has an unpaired surrogate, so it is not valid text${hint}`);
 }
 

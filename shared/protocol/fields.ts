@@ -78,7 +78,7 @@ export function positioned({ code, message, details }: KvError, where: string): 
 export function pair(value: unknown, name = ""): Pair {
   if (!Array.isArray(value) || value.length !== 2) malformed(name, "a pair [epoch, n]");
   if (!isInteger(value[0], 0, EPOCH_MAX) || !isInteger(value[1], 0, SEQ_MAX)) malformed(name, "a pair [epoch, n]");
-  return value as unknown as Pair;
+  return value as [number, number];
 }
 
 /** @param name Empty for an item of a list. */

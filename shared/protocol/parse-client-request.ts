@@ -111,7 +111,7 @@ export function checkExclusive(write: Fields): void {
 /** The fields of each operation, precomputed as a list. */
 const FIELDS = Object.fromEntries(
   Object.entries(OPERATIONS).map(([op, { fields }]) => [op, Object.entries<FieldSpec>(fields)]),
-) as unknown as Readonly<Record<OperationName, readonly (readonly [name: string, spec: FieldSpec])[]>>;
+) as Readonly<Record<OperationName, [name: string, spec: FieldSpec][]>>;
 
 /**
  * @param bytesMax Largest value taken.
@@ -171,14 +171,14 @@ function parseData(message: Fields, bytesMax: number): BatchableRequest {
   field.integer(message, "id", 0, Number.MAX_SAFE_INTEGER);
   if (!isBatchable(op)) return field.malformed("op", "an operation on a key, such as put, get or delete");
   check(op, message, bytesMax);
-  return message as unknown as BatchableRequest;
+  return message as BatchableRequest;
 }
 
 function parseChange(message: Fields, bytesMax: number): TopologyChange {
   const { op } = message;
   if (op !== "addnode" && op !== "removenode" && op !== "setreplica")
     return field.malformed("op", "addnode, removenode or setreplica");
-  return known(op, message, bytesMax) as unknown as TopologyChange;
+  return known(op, message, bytesMax) as TopologyChange;
 }
 
 /** A validated copy with only the fields of the table. */

@@ -225,7 +225,7 @@ function checkRead(fields: Fields): ReadOp {
   field.pair(fields["stamp"], "stamp");
   field.keyIn(fields["key"], "key");
   if (fields["versionOnly"] !== undefined) field.flag(fields, "versionOnly");
-  return fields as unknown as ReadOp;
+  return fields as Fields & ReadOp;
 }
 
 function checkWrite(fields: Fields): WriteOp {
@@ -238,9 +238,9 @@ function checkWrite(fields: Fields): WriteOp {
   if (fields["origin"] !== undefined) field.pair(fields["origin"], "origin");
   if (fields["operation"] !== undefined) operationId(fields, "operation");
   field.flag(fields, "useReserve");
-  if (fields["expiresAt"] === undefined) return { ...fields, expiresAt: 0 } as unknown as WriteOp;
+  if (fields["expiresAt"] === undefined) return { ...fields, expiresAt: 0 } as WriteOp;
   field.integer(fields, "expiresAt", 0, TIME_MS_MAX);
-  return fields as unknown as WriteOp;
+  return fields as Fields & WriteOp;
 }
 
 function cursor(fields: Fields, name: string): Cursor {

@@ -28,7 +28,7 @@ export function stateText(message: Fields): string {
 }
 
 function check(state: ClusterState): void {
-  const fields = state as unknown as Fields;
+  const fields = state as ClusterState & Fields;
   field.text(fields, "cluster", 64);
   field.integer(fields, "seed", 0, SEED_MAX);
   field.integer(fields, "nextOperation", 0, Number.MAX_SAFE_INTEGER);

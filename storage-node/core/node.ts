@@ -517,7 +517,7 @@ function isPlain(result: OpResult): boolean {
 /** The page that another node sent, or the reason why there is none. */
 function pageOf(answer: Readonly<Record<string, unknown>> | null): OpResult {
   if (answer === null) return refuse("NODE_UNREACHABLE", "the node with the data did not answer");
-  if (answer["status"] === "error") return answer as unknown as OpResult;
+  if (answer["status"] === "error") return answer as OpResult;
   const [page] = answer["results"] as OpResult[];
   return page ?? refuse("NODE_UNREACHABLE", "the node with the data sent an empty answer");
 }

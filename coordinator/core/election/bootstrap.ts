@@ -114,7 +114,7 @@ export function* handshake(links: Links, address: string): Coroutine<NodeIdentit
   }
   if (answer["role"] !== "node") return new KvError("BAD_REQUEST", `${address} is a coordinator, not a storage node`);
   const { zone } = answer;
-  return { ...(answer as unknown as NodeIdentity), zone: isZone(zone) ? zone : undefined };
+  return { ...(answer as typeof answer & NodeIdentity), zone: isZone(zone) ? zone : undefined };
 }
 
 /** @param answer The node's refusal of `init` or `adopt`. */

@@ -258,7 +258,7 @@ function learnFrom(
   const isNode = answer["incarnation"] !== undefined;
   if (isNode && answer["cluster"] === null && address !== undefined) known.blank.add(address);
   if (answer["cluster"] !== candidate.cluster) return;
-  const found = answer as unknown as InspectResult;
+  const found = answer as Answer & InspectResult;
   known.epoch = Math.max(known.epoch, found.promised, found.fence);
   const id = found.node ?? found.voter;
   if (typeof id === "string" && address !== undefined)

@@ -212,7 +212,7 @@ export class EtcdAgreement implements Agreement {
     const answers = yield* wait(gather(timers, asked, INSPECT_MS, enough));
     for (const answer of answers) {
       if (!succeeded(answer) || answer["cluster"] !== kept.cluster) continue;
-      const { fence, promised, ballot, state } = answer as unknown as InspectResult;
+      const { fence, promised, ballot, state } = answer as Answer & InspectResult;
       epoch = Math.max(epoch, fence, promised, ballot[0]);
       if (state !== "" && compare(ballot, newest.ballot) > 0) newest = { ballot, state: decodeState(state) };
     }
@@ -391,7 +391,7 @@ export function parseKeys(entries: readonly Entry[], stateKey: string, leaderKey
     return `${stateKey} was written by a newer version of Holdfast. Upgrade this one`;
   if (state && !isState(state.document)) return `${stateKey} has a value that is not a cluster state`;
   if (leader && !isLeader(leader.document)) return `${leaderKey} has a value that does not name a leader`;
-  return { state, leader } as unknown as Keys;
+  return { state, leader } as Keys;
 }
 
 type Anything = Readonly<Record<string, unknown>>;

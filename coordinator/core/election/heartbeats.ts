@@ -141,7 +141,7 @@ export class Heartbeats {
     // A late answer says nothing about the node's clock now.
     if (timers.now - sentAt <= LEASE_MS && sentAt >= this.#host.time.sleptAt)
       this.#updateTime((time, clocks) =>
-        time.recordReport(target.id, answer as unknown as TimeReport, timers.now, clocks),
+        time.recordReport(target.id, answer as Answer & TimeReport, timers.now, clocks),
       );
     this.#confirm();
     if (compare(answer["ballot"] as Ballot, this.#host.stateLog.ballot) < 0) this.#sendState(target);

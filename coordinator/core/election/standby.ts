@@ -216,7 +216,7 @@ export class Standby {
       if (refusal) throw refusal;
       if (answer["status"] === "ok") {
         lastSeenAt = timers.now;
-        if (isGreeted && this.#applyFollowAnswer(answer as unknown as FollowAnswer)) return "handed over";
+        if (isGreeted && this.#applyFollowAnswer(answer as typeof answer & FollowAnswer)) return "handed over";
         isGreeted = true;
       } else if (answer["code"] === NO_MAJORITY.code) return "suspect";
       else if (answer["code"] !== "LOST" && answer["code"] !== "NODE_UNREACHABLE") return "vacant"; // no longer the leader

@@ -419,7 +419,7 @@ function settleWith(waiter: Waiter, message: Answer, link: Link): readonly Opera
   const answered = results && !noResult ? Math.min(results.length, listeners.length) : listeners.length;
   for (let index = 0; index < answered; index++) {
     // Without `results`, the message is the result of every operation: a refusal, or a plain ok.
-    const result = results?.[index] ?? noResult ?? (message as unknown as Refusal);
+    const result = results?.[index] ?? noResult ?? (message as Refusal);
     const listener = listeners[index] as OpListener;
     if (result.status !== "error" || result.code !== "TOO_LARGE") listener.settled(node, result);
     else if (listener.leftOut && "found" in result) listener.leftOut(node, result["found"] as Metadata);

@@ -111,6 +111,7 @@ export class KeyRequest implements KeyTask, Ticking {
   answer(outcome: Outcome): void {
     if (this.#isAnswered) return;
     this.#isAnswered = true;
+    // The callback is for this kind of operation, which its type cannot say.
     this.#reply(outcome as never, this.operation as never, this.#turn ?? NEVER_SENT);
     this.#ended?.(this.operation, outcome);
   }

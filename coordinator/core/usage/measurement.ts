@@ -126,7 +126,7 @@ export class Measurement {
         this.#avoided.add(peer.id);
         return yield* this.#read(job, slots, after);
       }
-      const page = answer as unknown as MeasureResult;
+      const page = answer as typeof answer & MeasureResult;
       estimate.add(page);
       slots = slots.slice(page.finished);
       after = page.after === undefined ? undefined : { slot: slots[0] as number, key: page.after };

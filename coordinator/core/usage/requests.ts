@@ -120,7 +120,7 @@ export class UsageRequests {
     const notes: string[] = [];
     for (const [index, { id }] of asked.entries()) {
       const answer = answers[index] ?? {};
-      if (answer["status"] === "ok") direct.set(id, answer as unknown as TrafficReport);
+      if (answer["status"] === "ok") direct.set(id, answer as typeof answer & TrafficReport);
       else notes.push(`node ${id} does not answer, so reads that go straight to it are not counted`);
     }
     const { reads, writes } = this.#metrics;

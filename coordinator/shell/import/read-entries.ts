@@ -231,7 +231,7 @@ const QUOTES = 'put the whole value in quotes, and double each quote in it: "a 5
 /** The cells of each row. @throws UsageError with the line */
 function cellsOf(rows: readonly Line[], options: object): readonly (readonly string[])[] {
   try {
-    return parseCsv(rows.map(({ text }) => text).join(""), options) as unknown as string[][];
+    return parseCsv(rows.map(({ text }) => text).join(""), options) as string[][];
   } catch (error) {
     const { records } = error as { readonly records?: number }; // rows before the error
     if (records === undefined) throw error;

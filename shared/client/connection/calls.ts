@@ -164,10 +164,10 @@ export class Calls {
     const call = this.#inFlight.get(message["id"] as number);
     if (call === undefined) this.#lineRefused(message); // or the answer came after the deadline
     else if (message["status"] !== "ok") this.#reject(call, errorOf(message, this.#address));
-    else if (message["done"] === false) this.#progressed(call, message as unknown as PlainAnswer);
+    else if (message["done"] === false) this.#progressed(call, message as PlainAnswer);
     else {
       this.#remove(call);
-      call.answered(message as unknown as PlainAnswer);
+      call.answered(message as PlainAnswer);
       return call.op;
     }
     return null;

@@ -177,7 +177,7 @@ export class RelayedChannels implements Channels {
   async activeChannels(pattern?: string): Promise<string[]> {
     checkName(pattern ?? "");
     const answer = await this.#ask({ op: "channels", ...(pattern !== undefined && { pattern }) }, pattern?.length ?? 0);
-    return [...(answer as unknown as AnswerTo<"channels">).channels];
+    return [...(answer as PlainAnswer & AnswerTo<"channels">).channels];
   }
 
   async subscriberCounts(channels: readonly string[]): Promise<number[]> {
@@ -200,7 +200,7 @@ export class RelayedChannels implements Channels {
 
   async #count(channels: readonly string[]): Promise<AnswerTo<"subscribers">> {
     const answer = await this.#ask({ op: "subscribers", channels }, channels.join("").length);
-    return answer as unknown as AnswerTo<"subscribers">;
+    return answer as PlainAnswer & AnswerTo<"subscribers">;
   }
 
   /** @param apply Called in the order of the stream, unless the member has gone. */
@@ -265,7 +265,7 @@ export class RelayedChannels implements Channels {
     for (const batch of inBatches(publishes, ({ bytes }) => bytes)) {
       link.send({ op: "publish", messages: batch.map(({ message }) => message) }, (result) => {
         if (result instanceof KvError) return this.#publishFailed(batch, result);
-        const { receivers } = result as unknown as AnswerTo<"publish">;
+        const { receivers } = result as PlainAnswer & AnswerTo<"publish">;
         for (const [index, call] of batch.entries()) this.#settled(call).resolve(receivers[index] ?? 0);
       });
     }

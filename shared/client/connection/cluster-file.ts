@@ -49,7 +49,7 @@ export function readClusterFile(file: string): ClusterFile | undefined {
   const { cluster, addresses } = found;
   const text = (item: unknown): boolean => typeof item === "string";
   if (!text(cluster) || !Array.isArray(addresses) || !addresses.every(text)) throw damaged(file);
-  const known = found as unknown as ClusterFile;
+  const known = found as typeof found & ClusterFile;
   const isStore = known.addresses.some(isEmbeddedAddress);
   return isStore ? { ...known, addresses: [...portBeside(file), ...known.addresses] } : known;
 }

@@ -110,7 +110,7 @@ function newRecord({ id, job, hasChildren, largeData }: NewJob, isDelayed?: bool
       ? timePlace("delayed", id, timestamp + Math.max(0, delay))
       : waitPlace(id, priority, Boolean(opts.lifo) && priority === 0);
   return {
-    job: fields as unknown as JobJson,
+    job: fields as typeof fields & JobJson,
     place,
     ...(hasChildren && { hasChildren, isHeld: true }),
     ...(largeData !== undefined && { largeData }),
