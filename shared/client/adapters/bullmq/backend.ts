@@ -115,7 +115,7 @@ export class BullmqBackend extends BackendQueries {
   // Adding jobs
 
   async addJob(job: JobJson, jobId: string | undefined): Promise<string> {
-    return await this.calls.inTurn(
+    return await this.calls.ordered(
       jobId ? [jobId] : [],
       () => this.#newJob(this.queue, job, jobId),
       (added) => this.#add(added),
@@ -130,7 +130,7 @@ export class BullmqBackend extends BackendQueries {
     const prepare = (): Promise<NewJob[]> =>
       Promise.all(entries.map(({ job, jobId }) => this.#newJob(this.queue, job, jobId)));
     const givenIds = entries.map(({ jobId }) => jobId).filter(Boolean);
-    return await this.calls.inTurn(givenIds, prepare, async (jobs) => {
+    return await this.calls.ordered(givenIds, prepare, async (jobs) => {
       const ids: string[] = [];
       for (let at = 0; at < jobs.length; at += ADD_CHUNK_JOBS) {
         const adding = jobs.slice(at, at + ADD_CHUNK_JOBS).map(async (job, index) => {
@@ -161,7 +161,7 @@ export class BullmqBackend extends BackendQueries {
       });
       return Promise.all(jobs);
     };
-    const ids = await this.calls.inTurn([], prepare, (jobs) => addFlow(this.queue, jobs));
+    const ids = await this.calls.ordered([], prepare, (jobs) => addFlow(this.queue, jobs));
     return ids.map((id) => [null, id]);
   }
 
@@ -235,7 +235,7 @@ export class BullmqBackend extends BackendQueries {
       const ending = { token, state: "completed", value, largeResult: await storeLarge(this.queue, value) } as const;
       return await this.#finish(job, ending, retentionOf(keep ?? this.#options.removeOnComplete), fetchNext);
     };
-    return await this.calls.alone(job.id ?? "", () => this.completing(job, complete));
+    return await this.calls.exclusive(job.id ?? "", () => this.completing(job, complete));
   }
 
   async moveToFailed(
@@ -251,7 +251,7 @@ export class BullmqBackend extends BackendQueries {
     const value = shortReason(String(failedReason ?? null));
     const ending = { token, state: "failed", value, fields: failureFields(fields) } as const;
     const retention = retentionOf(keep ?? this.#options.removeOnFail);
-    return await this.calls.alone(job.id ?? "", () => this.#finish(job, ending, retention, fetchNext));
+    return await this.calls.exclusive(job.id ?? "", () => this.#finish(job, ending, retention, fetchNext));
   }
 
   async #finish(
@@ -294,7 +294,7 @@ export class BullmqBackend extends BackendQueries {
       );
       return record;
     };
-    const { claimed } = await this.calls.alone(id, () => leaveAndClaim(this.queue, claimer, leave));
+    const { claimed } = await this.calls.exclusive(id, () => leaveAndClaim(this.queue, claimer, leave));
     return claimed?.record ? await this.#toNext(claimed) : [];
   }
 
@@ -328,7 +328,7 @@ export class BullmqBackend extends BackendQueries {
       const fields = { ...failureFields(fieldsToUpdate), attemptsMade: attemptsMade + 1 };
       await moveFromActive(tx, this.queue, id, record, waitPlace(id, priority, lifo && priority === 0), fields);
     };
-    await this.calls.alone(id, () => this.queue.run(retry));
+    await this.calls.exclusive(id, () => this.queue.run(retry));
   }
 
   async extendLock(id: string, token: string, duration: number): Promise<number> {
@@ -385,7 +385,7 @@ export class BullmqBackend extends BackendQueries {
 
   async updateData({ id = "" }: MinimalJob, data: unknown): Promise<void> {
     const text = JSON.stringify(data) ?? "{}";
-    await this.calls.alone(id, async () => {
+    await this.calls.exclusive(id, async () => {
       const largeData = await storeLarge(this.queue, text);
       const updated = this.queue.run((tx) =>
         updateJob(tx, this.queue, id, "updateData", ({ largeData: before, ...record }) => {

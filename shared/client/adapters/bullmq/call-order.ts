@@ -9,11 +9,11 @@
 import { allSettled } from "../../../all-settled.ts";
 import { within } from "../../../process/timers.ts";
 
-/** How long a getter waits for earlier writes. On a full disk they are stuck, and it still works. */
+/** How long a getter waits for earlier writes. On a full disk they are stuck, but it works. */
 const EARLIER_WRITES_MS = 5_000;
 
-/** Consecutive calls of one kind keep their own order, and can share a commit. Not so "alone". */
-type Kind = "alone" | "together" | "inTurn";
+/** Consecutive calls of one kind keep their order, and can share a commit. Not so "exclusive". */
+type Kind = "exclusive" | "shared" | "ordered";
 
 /** It never rejects. Undefined if there is nothing to wait for. */
 type Wait = Promise<void> | undefined;
@@ -30,41 +30,41 @@ interface Running {
 export class CallOrder {
   readonly #byJob = new Map<string, Running>();
   #all: Wait;
-  #lastExclusive: Wait;
-  #lastTurn: Wait;
+  #lastBarrier: Wait;
+  #lastPrepared: Wait;
 
   /** Runs the call after all earlier ones on the job. */
-  alone<Result>(id: string, call: () => Promise<Result>): Promise<Result> {
-    return this.#onJobs([id], "alone", (earlier) => after(earlier, call));
+  exclusive<Result>(id: string, call: () => Promise<Result>): Promise<Result> {
+    return this.#onJobs([id], "exclusive", (earlier) => after(earlier, call));
   }
 
   /** For logs and progress. */
-  together<Result>(id: string, call: () => Promise<Result>): Promise<Result> {
-    return this.#onJobs([id], "together", (earlier) => after(earlier, call));
+  shared<Result>(id: string, call: () => Promise<Result>): Promise<Result> {
+    return this.#onJobs([id], "shared", (earlier) => after(earlier, call));
   }
 
   /**
    * For adds and for the queue's settings. They prepare concurrently, which may take any time, and
    * then start to write in the order of their calls.
    */
-  inTurn<Prepared, Result>(
+  ordered<Prepared, Result>(
     ids: readonly string[],
     prepare: () => Promise<Prepared>,
     write: (prepared: Prepared) => Promise<Result>,
   ): Promise<Result> {
-    return this.#onJobs(ids, "inTurn", (earlier) => {
+    return this.#onJobs(ids, "ordered", (earlier) => {
       const prepared = after(earlier, prepare);
-      this.#lastTurn = settled([this.#lastTurn, prepared]);
-      return this.#lastTurn.then(() => prepared).then(write);
+      this.#lastPrepared = settled([this.#lastPrepared, prepared]);
+      return this.#lastPrepared.then(() => prepared).then(write);
     });
   }
 
   /** Runs the call after all earlier ones, and before all later ones. */
-  exclusive<Result>(call: () => Promise<Result>): Promise<Result> {
+  barrier<Result>(call: () => Promise<Result>): Promise<Result> {
     const result = after(this.#all, call);
     const ended = this.#track(result);
-    this.#lastExclusive = ended;
-    void ended.then(() => this.#lastExclusive === ended && (this.#lastExclusive = undefined));
+    this.#lastBarrier = ended;
+    void ended.then(() => this.#lastBarrier === ended && (this.#lastBarrier = undefined));
     return result;
   }
 
@@ -77,16 +77,16 @@ export class CallOrder {
 
   /** Ends with the calls that have been made, or with those that can change this job. */
   running(id?: string): Wait {
-    return id === undefined ? this.#all : allOf([this.#lastExclusive, this.#byJob.get(String(id))?.all]);
+    return id === undefined ? this.#all : allOf([this.#lastBarrier, this.#byJob.get(String(id))?.all]);
   }
 
   #onJobs<Result>(ids: readonly string[], kind: Kind, start: (earlier: Wait) => Promise<Result>): Promise<Result> {
     const jobs = ids.map(String); // BullMQ passes on a number that it is given
     const waits = jobs.map((id) => {
       const running = this.#byJob.get(id);
-      return kind !== "alone" && kind === running?.kind ? running.earlier : running?.all;
+      return kind !== "exclusive" && kind === running?.kind ? running.earlier : running?.all;
     });
-    const earlier = allOf([this.#lastExclusive, ...waits]);
+    const earlier = allOf([this.#lastBarrier, ...waits]);
     const result = start(earlier);
     const ended = this.#track(result);
     for (const id of jobs) {

@@ -11,39 +11,39 @@ type Order = (calls: CallOrder, call: () => Promise<unknown>, ...args: unknown[]
 
 const afterWrites: Order = (calls, call) => calls.afterWrites(undefined, call);
 const afterWritesOfJob: Order = (calls, call, id) => calls.afterWrites(id as string, call);
-const alone: Order = (calls, call, id) => calls.alone(id as string, call);
-const together: Order = (calls, call, id) => calls.together(id as string, call);
-const inTurn: Order = (calls, call) => calls.inTurn([], async () => {}, call);
-const exclusive: Order = (calls, call) => calls.exclusive(call);
+const exclusive: Order = (calls, call, id) => calls.exclusive(id as string, call);
+const shared: Order = (calls, call, id) => calls.shared(id as string, call);
+const ordered: Order = (calls, call) => calls.ordered([], async () => {}, call);
+const barrier: Order = (calls, call) => calls.barrier(call);
 const unordered: Order = (_calls, call) => call();
 
-const aloneOnJobObject: Order = (calls, call, job) => alone(calls, call, (job as MinimalJob).id ?? "");
-const aloneOnScheduler: Order = (calls, call, id) => alone(calls, call, `repeat:${String(id)}`);
-/** Cleaning finished jobs is routine, can take long, and meets no new job. It delays no producer. */
-const exclusiveUnlessFinished: Order = (calls, call, state) =>
-  (state === "completed" || state === "failed" ? afterWrites : exclusive)(calls, call);
-/** Each new `Queue` stores BullMQ's version by itself. Neither `close` nor a getter waits for that. */
-const inTurnUnlessVersion: Order = (calls, call, values) =>
-  ("version" in (values as object) ? unordered : inTurn)(calls, call);
+const exclusiveOnJobObject: Order = (calls, call, job) => exclusive(calls, call, (job as MinimalJob).id ?? "");
+const exclusiveOnScheduler: Order = (calls, call, id) => exclusive(calls, call, `repeat:${String(id)}`);
+/** Cleaning finished jobs is routine, takes long, and meets no new job. It delays no producer. */
+const barrierUnlessFinished: Order = (calls, call, state) =>
+  (state === "completed" || state === "failed" ? afterWrites : barrier)(calls, call);
+/** Each new `Queue` stores BullMQ's version. Neither `close` nor a getter waits for that. */
+const orderedUnlessVersion: Order = (calls, call, values) =>
+  ("version" in (values as object) ? unordered : ordered)(calls, call);
 
 /** These methods call `CallOrder` themselves, because one of their steps must not wait. */
-const aloneInPart = unordered;
-const inTurnInPart = unordered;
+const exclusiveInPart = unordered;
+const orderedInPart = unordered;
 
 const METHOD_ORDER = {
   // Writes
-  ...row(inTurnInPart, "addJob", "addJobs", "addFlow"),
-  ...row(inTurn, "pause", "removeQueueMetaFields", "setRateLimit", "removeRateLimitKey"),
-  ...row(inTurn, "removeDeduplicationKey", "deleteDeduplicationKey"),
-  ...row(inTurnUnlessVersion, "setQueueMeta"),
-  ...row(aloneInPart, "moveToCompleted", "moveToFailed", "moveToDelayed", "retryJob", "updateData"),
-  ...row(alone, "moveToWaitingChildren", "moveJobFromActiveToWait", "promote", "changeDelay", "changePriority"),
-  ...row(alone, "remove", "removeUnprocessedChildren", "removeChildDependency", "clearLogs"),
-  ...row(aloneOnJobObject, "retryFinishedJob"),
-  ...row(aloneOnScheduler, "addJobScheduler", "removeJobScheduler"),
-  ...row(together, "updateProgress", "addLog"),
-  ...row(exclusive, "promoteJobs", "drain", "obliterate"),
-  ...row(exclusiveUnlessFinished, "cleanJobsByState"),
+  ...row(orderedInPart, "addJob", "addJobs", "addFlow"),
+  ...row(ordered, "pause", "removeQueueMetaFields", "setRateLimit", "removeRateLimitKey"),
+  ...row(ordered, "removeDeduplicationKey", "deleteDeduplicationKey"),
+  ...row(orderedUnlessVersion, "setQueueMeta"),
+  ...row(exclusiveInPart, "moveToCompleted", "moveToFailed", "moveToDelayed", "retryJob", "updateData"),
+  ...row(exclusive, "moveToWaitingChildren", "moveJobFromActiveToWait", "promote", "changeDelay", "changePriority"),
+  ...row(exclusive, "remove", "removeUnprocessedChildren", "removeChildDependency", "clearLogs"),
+  ...row(exclusiveOnJobObject, "retryFinishedJob"),
+  ...row(exclusiveOnScheduler, "addJobScheduler", "removeJobScheduler"),
+  ...row(shared, "updateProgress", "addLog"),
+  ...row(barrier, "promoteJobs", "drain", "obliterate"),
+  ...row(barrierUnlessFinished, "cleanJobsByState"),
   ...row(afterWrites, "retryFinishedJobs"),
   // Reads
   ...row(afterWritesOfJob, "getJobData", "getState", "isJobInState", "isFinished", "getJobLogs", "getDependencies"),
