@@ -31,7 +31,7 @@ import {
   notAdded,
   type NodeIdentity,
 } from "./election/bootstrap.ts";
-import { HandOver } from "./election/hand-over.ts";
+import { Handover } from "./election/handover.ts";
 import { Heartbeats, LOST_AFTER_MS } from "./election/heartbeats.ts";
 import { StandbyList } from "./election/standby-list.ts";
 import type { Voters } from "./election/voters.ts";
@@ -145,7 +145,7 @@ export class Leader {
   readonly heartbeats: Heartbeats;
   readonly relayLease: RelayLease;
   readonly standbys: StandbyList;
-  readonly handOver: HandOver;
+  readonly handover: Handover;
   readonly time: LeadingTime;
   readonly antiEntropy: AntiEntropy;
   readonly healing: Healing;
@@ -231,7 +231,7 @@ export class Leader {
     this.relayLease = new RelayLease(this.epoch, this.heartbeats, this.time);
     this.journals = new Journals(this.epoch, won.state.seed, () => run(this.#announceJournals()));
     this.sequencer = new Sequencer(this.epoch, this.journals, () => this.#paused());
-    this.handOver = new HandOver({
+    this.handover = new Handover({
       epoch: this.epoch,
       sequencer: this.sequencer,
       standbys: this.standbys,
@@ -327,7 +327,7 @@ export class Leader {
    * For a planned shutdown. Without a standby it resigns, so that the next leader need not wait.
    */
   *retire(): Coroutine<void> {
-    const found = yield* wait(this.handOver.request());
+    const found = yield* wait(this.handover.request());
     if (found instanceof KvError && this.#active) yield* this.#host.agreement.resign();
   }
 
@@ -341,7 +341,7 @@ export class Leader {
   sawHigherEpoch(epoch: number): void {
     if (!this.#active || epoch <= this.epoch.number) return;
     this.#end(`another coordinator leads now (epoch ${epoch})`);
-    this.#host.lostLeadership(epoch, this.handOver.successor);
+    this.#host.lostLeadership(epoch, this.handover.successor);
     this.#ended.resolve();
   }
 
@@ -372,7 +372,7 @@ export class Leader {
   }
 
   #paused(): Paused {
-    if (this.handOver.holdsOperations) return "waiting";
+    if (this.handover.holdsOperations) return "waiting";
     if (!this.heartbeats.paused) return this.time.known ? false : "waiting";
     return this.heartbeats.unconfirmedMs > LOST_AFTER_MS ? "unavailable" : "waiting";
   }

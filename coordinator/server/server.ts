@@ -32,7 +32,7 @@ import { Clients, type LocalClient } from "./client-connections.ts";
 import type { ClusterFile } from "../../shared/model/cluster-state.ts";
 import { Coordinator, type CoordinatorEffect, type CoordinatorEvent } from "../core/coordinator.ts";
 import type { EtcdRequest } from "../core/election/etcd-calls.ts";
-import { ATTEMPT_MS_MAX } from "../core/election/hand-over.ts";
+import { ATTEMPT_MS_MAX } from "../core/election/handover.ts";
 import { EtcdGateway } from "./etcd/gateway.ts";
 import type { EtcdLocation } from "./etcd/location.ts";
 import type { CoordinatorFiles } from "./state-files.ts";
@@ -45,7 +45,7 @@ import type { Gauges } from "../core/requests/status.ts";
 
 const CONNECTIONS_MAX = 10_000;
 /** A stopping leader waits for one attempt to hand over, and for time to resign if that fails. */
-const HAND_OVER_MS_MAX = ATTEMPT_MS_MAX + 300;
+const HANDOVER_MS_MAX = ATTEMPT_MS_MAX + 300;
 /** It then refuses the requests that were on their way. A close would leave their outcome unknown. */
 const LAME_DUCK_MS = 250;
 /** The leader lists a disconnected standby until its poll ends, with the next heartbeat. */
@@ -294,7 +294,7 @@ export class CoordinatorServer {
   async #handOver(): Promise<boolean> {
     if (this.role !== "leader") return false;
     await new Promise<void>((resolve) => {
-      const timer = setTimeout(resolve, HAND_OVER_MS_MAX);
+      const timer = setTimeout(resolve, HANDOVER_MS_MAX);
       this.#onHandedOver = () => {
         clearTimeout(timer);
         resolve();

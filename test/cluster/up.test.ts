@@ -120,7 +120,7 @@ test("an argument that is not UTF-8 is refused, and U+FFFD is not", () => {
   expect(run("caf\\357\\277\\275").status).toBe(0);
 });
 
-test("the HTTP port serves every request through hand-overs, and applies none twice", async () => {
+test("the HTTP port serves every request through handovers, and applies none twice", async () => {
   const url = `http://127.0.0.1:${await freePort()}`;
   const ports = ["--port", String(await freePort()), "--http", new URL(url).port];
   expect(runtime(["up", "--detach", "--nodes", "1", ...ports]).status).toBe(0);
@@ -133,14 +133,14 @@ test("the HTTP port serves every request through hand-overs, and applies none tw
   const writers = Array.from({ length: 4 }, async () => {
     while (!isDone) codes.push((await call("POST", "/keys/count/increment?timeoutMs=60000")).code);
   });
-  for (let handOvers = 0; handOvers < (LONG ? 5 : 3); handOvers++) {
+  for (let handovers = 0; handovers < (LONG ? 5 : 3); handovers++) {
     await expect.poll(async () => (await call("POST", "/admin/stepdown")).code).toBe(200);
     const before = codes.length;
     await expect.poll(() => codes.length).toBeGreaterThan(before + 20);
   }
   isDone = true;
   await Promise.all(writers);
-  // On a busy machine, a write can outlast the hand-over. Then its outcome is unknown.
+  // On a busy machine, a write can outlast the handover. Then its outcome is unknown.
   expect(codes.filter((code) => code !== 200 && code !== 504)).toEqual([]);
   const count = Number((await call("GET", "/keys/count?timeoutMs=60000")).body.value);
   expect(count).toBeGreaterThanOrEqual(codes.filter((code) => code === 200).length);

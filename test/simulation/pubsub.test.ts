@@ -50,7 +50,7 @@ test("a leader that pauses for three seconds, and is not replaced, keeps its sub
   });
 });
 
-test("P5: a planned hand-over delays messages by less than two seconds, and fails none", async () => {
+test("P5: a planned handover delays messages by less than two seconds, and fails none", async () => {
   const cluster = withStandby();
   const { world } = cluster;
   await withPorts(cluster, async (near) => {

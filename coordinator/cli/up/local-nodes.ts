@@ -46,7 +46,7 @@ export interface LocalNode {
   readonly http: number | undefined;
 }
 
-/** A running node, as one supervisor hands it over to the other. */
+/** A running node, as one supervisor passes it to the other. */
 export interface SupervisedNode {
   readonly id: NodeId;
   readonly ports: Ports;

@@ -53,7 +53,7 @@ export interface CampaignOptions {
   readonly minEpoch: number;
   /** The newest state that this coordinator knows. */
   readonly newest: AcceptedState | undefined;
-  /** Do nothing if a leader is alive (V4). False for a planned hand-over. */
+  /** Do nothing if a leader is alive (V4). False for a planned handover. */
   readonly prevote: boolean;
   /**
    * The last leader is still connected, but silent or without a majority (C10). The pre-vote must

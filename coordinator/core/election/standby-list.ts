@@ -53,7 +53,7 @@ export class StandbyList {
     return reachable.sort((a, b) => b.lastSeenAt - a.lastSeenAt).map(({ address }) => address);
   }
 
-  /** The error of a hand-over for which no standby could be asked. */
+  /** The error of a handover for which no standby could be asked. */
   noSuccessor(): KvError {
     const unverified = this.#connected.find(({ isReachable }) => !isReachable);
     const none = "no standby answers. If none runs, start one with ./runtime serve --join …";

@@ -10,7 +10,7 @@
 //   5. Install: B and C serve the slot, A deletes it, and the waiting operations resume.
 //
 // Steps 2 to 5 usually take milliseconds. Until the commit everything can be undone, and then the
-// old members keep the slot. `handOver` and `undo` release the held slots.
+// old members keep the slot. `cutOver` and `undo` release the held slots.
 
 import { assertState, type ClusterState, encodeState } from "../../../shared/model/cluster-state.ts";
 import { all, type Coroutine, type Future, run, wait } from "../coroutine.ts";
@@ -47,7 +47,7 @@ export type MigrationResult =
   | { readonly type: "ended" };
 
 export interface MigrationObserver extends CopyObserver {
-  /** Slots were handed over. Their operations waited for `holdMs`. */
+  /** Slots have moved. Their operations waited for `holdMs`. */
   readonly moved: (slots: number, holdMs: number) => void;
 }
 
@@ -73,7 +73,7 @@ export function* migrate(
         migration,
         left.slice(0, epoch.throttle.clientsActive ? SLOTS_HELD_UNDER_LOAD : left.length),
       );
-      const changed = yield* epoch.throttle.run(() => handOver(part));
+      const changed = yield* epoch.throttle.run(() => cutOver(part));
       if (!changed) return { type: "ended" };
       left = left.slice(part.changes.length);
       installed.push(changed.installed);
@@ -114,7 +114,7 @@ function* sealAndReconcile(part: Migration): Coroutine<number> {
 }
 
 /** Holds, commits and releases some slots. Returns undefined if the leadership ended first. */
-function* handOver(
+function* cutOver(
   part: Migration,
 ): Coroutine<{ readonly holdMs: number; readonly installed: Future<void> } | undefined> {
   const { epoch, changes } = part;

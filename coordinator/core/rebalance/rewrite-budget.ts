@@ -1,7 +1,7 @@
-// Limits the values that one handover writes again (M3), over all of its slots. Clients wait
+// Limits the values that one cutover writes again (M3), over all of its slots. Clients wait
 // meanwhile, and the leader keeps these values until the commit.
 //
-// If a member is too far behind, the handover is given up after one group. Anti-entropy repairs the
+// If a member is too far behind, the cutover is given up after one group. Anti-entropy repairs the
 // rest before a later attempt. That group is progress even where anti-entropy has no quorum.
 
 import { HOLD_MS_MAX } from "../../../shared/limits.ts";

@@ -11,7 +11,7 @@ import type { OperationChange, TopologyChange } from "../../../shared/protocol/c
 import type { RepairProgress } from "../../../shared/protocol/repair-messages.ts";
 import type { RequestOf, RequestOfKind } from "../../../shared/protocol/operations.ts";
 import type { Replies } from "../replies.ts";
-import { confirmSuccessor } from "../election/hand-over.ts";
+import { confirmSuccessor } from "../election/handover.ts";
 import type { Voters } from "../election/voters.ts";
 import type { Leader } from "../leader.ts";
 import { noSuchNode } from "../rebalance/change.ts";
@@ -183,7 +183,7 @@ export class TopologyRequests {
 }
 
 function* stepDown(leader: Leader, links: Links): Coroutine<object | KvError> {
-  const newLeader = yield* wait(leader.handOver.request());
+  const newLeader = yield* wait(leader.handover.request());
   if (newLeader instanceof KvError) return newLeader;
   return (yield* confirmSuccessor(links, newLeader)) ?? { leader: newLeader };
 }

@@ -196,7 +196,7 @@ export class Assignment {
 
   /**
    * Whether a member can get a copy of the slot: it has none, and its zone has not too many (M8).
-   * @param from The member that hands the slot over.
+   * @param from The member that gives up the slot.
    */
   mayTake(slot: number, to: number, from?: number): boolean {
     const given = from === undefined ? undefined : this.zoneOf(from);

@@ -155,7 +155,7 @@ export class KeyQueues {
     return queue;
   }
 
-  /** Begins the next turn if the lock is free, or hands the lock over early (T11). */
+  /** Begins the next turn if the lock is free, or passes the lock on early (T11). */
   #proceed(key: string): void {
     const queue = this.#holders.get(key);
     if (!(queue instanceof KeyQueue)) return;

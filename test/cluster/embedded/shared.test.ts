@@ -1,4 +1,4 @@
-// `open` with `shared`, in several processes: takeovers, hand-overs, and who may connect.
+// `open` with `shared`, in several processes: takeovers, handovers, and who may connect.
 import { once } from "node:events";
 import fs from "node:fs";
 import { type AddressInfo, connect, createServer } from "node:net";

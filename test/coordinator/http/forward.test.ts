@@ -146,7 +146,7 @@ test.each([
   ["PUT", "/keys/a", { value: "1" }],
   ["POST", "/batch", { operations: [{ op: "get", key: "a" }] }],
   ["POST", "/admin/stepdown", {}],
-])("without up, %s %s waits through a hand-over for its redirect", async (method, path, body) => {
+])("without up, %s %s waits through a handover for its redirect", async (method, path, body) => {
   const refusals = [ledBy(), NO_LEADER, ledBy()];
   const api = await forwarding(() => refusals.shift() ?? ledBy(leader.server.address), { forwards: false });
   const answer = await api.ask(method, path, { body });

@@ -276,7 +276,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
     ["W10", "watcher.missed = <<true>>", "false"],
   ],
 
-  // Addresses and hand-overs.
+  // Addresses and handovers.
   "coordinator/core/election/standby.ts": [["V6-standby", "this.#askForAddresses()", "undefined"]],
   "coordinator/core/election/voters.ts": [["V6", "this.#addresses.clear()", "undefined"]],
   "coordinator/core/requests/rejoin.ts": [
@@ -288,7 +288,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
     ["V7", "isReachable === true", "true"],
     ["V7-stalled", "<<this.#endPolls()>>; // V7", "undefined"],
   ],
-  "coordinator/core/election/hand-over.ts": [["V7-once", "this.#attempt?.done !== false", "true"]],
+  "coordinator/core/election/handover.ts": [["V7-once", "this.#attempt?.done !== false", "true"]],
 
   // Publish and subscribe.
   "coordinator/core/election/lease.ts": [

@@ -126,7 +126,7 @@ export class LeaderFaults {
     });
   }
 
-  /** The leader restarts without a hand-over. Its last answers arrive. */
+  /** The leader restarts without a handover. Its last answers arrive. */
   stop(): void {
     const world = this.#world;
     const { leader } = world;

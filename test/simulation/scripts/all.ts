@@ -7,7 +7,7 @@ import { STREAM_SCRIPTS } from "./streams.ts";
 import { COUNT_SCRIPTS } from "./counts.ts";
 import { EXPIRY_SCRIPTS } from "./expiry.ts";
 import { FULL_DISK_SCRIPTS } from "./full-disks.ts";
-import { HAND_OVER_SCRIPTS } from "./hand-over.ts";
+import { HANDOVER_SCRIPTS } from "./handover.ts";
 import { HEALING_SCRIPTS } from "./healing.ts";
 import { LEADER_SCRIPTS } from "./leader.ts";
 import { MOVE_SCRIPTS } from "./moves.ts";
@@ -21,7 +21,7 @@ import { WATCH_SCRIPTS } from "./watches.ts";
 export const SCRIPTS: Scripts = {
   ...STORAGE_NODE_SCRIPTS,
   ...ADDRESS_SCRIPTS,
-  ...HAND_OVER_SCRIPTS,
+  ...HANDOVER_SCRIPTS,
   ...LEADER_SCRIPTS,
   ...CLIENT_LIBRARY_SCRIPTS,
   ...STREAM_SCRIPTS,

@@ -16,7 +16,7 @@ import {
 } from "./operations/requeue.ts";
 import { removeHolder } from "./operations/deduplication.ts";
 import { publish, trimEvents } from "./events.ts";
-import { Handovers } from "./handovers.ts";
+import { Deliveries } from "./deliveries.ts";
 import { applyMethodOrder } from "./method-order.ts";
 import { finishAndClaim, leaveAndClaim } from "./operations/fetch-next.ts";
 import { promoteBacklog } from "./operations/promote.ts";
@@ -88,7 +88,7 @@ export class BullmqBackend extends BackendQueries {
   readonly #prefix: string;
   readonly #options: BackendOptions;
   readonly #trimmer = new Trimmer(this.queue);
-  readonly #handovers = new Handovers();
+  readonly #deliveries = new Deliveries();
 
   static {
     applyMethodOrder(BullmqBackend.prototype, (backend) => backend.calls);
@@ -203,8 +203,8 @@ export class BullmqBackend extends BackendQueries {
    * @param trimmed What else the call waits for.
    */
   async #toNext({ id, record, limitMs, nextAtMs }: Claimed, trimmed?: Promise<void>): Promise<unknown[]> {
-    if (id !== undefined && record) return await this.#handovers.track(this.#toJob(id, record, trimmed));
-    if (limitMs > 0) await this.#handovers.ended();
+    if (id !== undefined && record) return await this.#deliveries.track(this.#toJob(id, record, trimmed));
+    if (limitMs > 0) await this.#deliveries.ended();
     return [null, 0, limitMs, nextAtMs && this.queue.clock.toLocal(nextAtMs)];
   }
 

@@ -256,7 +256,7 @@ describe.each([
     expect(world.ask({ op: "stepdown" })).toMatchObject({ leader: healthy });
   });
 
-  test("at any message of a hand-over is named as the leader only if it has led", () => {
+  test("at any message of a handover is named as the leader only if it has led", () => {
     const outcomes = new Set<unknown>();
     for (let messages = 1; !outcomes.has("ok"); messages++) {
       const world = cluster(26);

@@ -20,7 +20,7 @@ const CONFIRM_MS = 2 * TAKE_OVER_MS;
 export const ATTEMPT_MS_MAX = ROLL_CALL_MS + DRAIN_MS + TAKE_OVER_MS;
 const POLL_MS = 20;
 
-interface HandOverHost {
+interface HandoverHost {
   readonly epoch: Epoch;
   readonly sequencer: Sequencer;
   readonly standbys: StandbyList;
@@ -28,13 +28,13 @@ interface HandOverHost {
   readonly ended: Future<void>;
 }
 
-export class HandOver {
-  readonly #host: HandOverHost;
+export class Handover {
+  readonly #host: HandoverHost;
   #attempt: Future<string | KvError> | undefined;
   #holdsOperations = false;
   #successor: string | undefined;
 
-  constructor(host: HandOverHost) {
+  constructor(host: HandoverHost) {
     this.#host = host;
   }
 

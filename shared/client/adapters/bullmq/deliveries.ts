@@ -5,15 +5,15 @@
 import { allSettled } from "../../../all-settled.ts";
 import { nextIteration } from "../../../process/timers.ts";
 
-export class Handovers {
+export class Deliveries {
   readonly #running = new Set<Promise<unknown>>();
 
-  async track<Job>(handover: Promise<Job>): Promise<Job> {
-    this.#running.add(handover);
+  async track<Job>(delivery: Promise<Job>): Promise<Job> {
+    this.#running.add(delivery);
     try {
-      return await handover;
+      return await delivery;
     } finally {
-      this.#running.delete(handover);
+      this.#running.delete(delivery);
     }
   }
 

@@ -4,7 +4,7 @@ import { FIRST, resultOf, type Scripts, SECOND } from "./script.ts";
 
 const THIRD = COORDINATORS[2];
 
-export const HAND_OVER_SCRIPTS: Scripts = {
+export const HANDOVER_SCRIPTS: Scripts = {
   V7: {
     run(cluster) {
       const { world } = cluster;
