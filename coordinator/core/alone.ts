@@ -4,7 +4,7 @@
 //   - The lock is its lease. No other leader can exist, so it always counts as confirmed, and has
 //     no predecessor to wait for.
 //   - The node cannot be lost. Nothing detects failures, replaces nodes or changes voters.
-//   - The node can only answer when the application lets the event loop turn. So time for which the
+//   - The node can only answer when the application lets the event loop run. So time for which the
 //     application blocks it does not count towards any timeout of the core.
 
 import type { OwnTime } from "../../shared/model/cluster-time.ts";
@@ -17,8 +17,8 @@ export interface Alone {
 
 /** Periodic work runs no more often, because each round wakes the application's process. */
 export const ALONE_BEAT_MS = 1_000;
-/** A turn of the event loop counts as no longer. The core's timeouts allow for ten turns or more. */
-const TURN_MS_MAX = 50;
+/** An event loop iteration counts as no longer. The core's timeouts allow for ten or more. */
+const ITERATION_MS_MAX = 50;
 
 /**
  * How much time may count until the core runs again. While it is idle, that is until its next timer.
@@ -26,5 +26,5 @@ const TURN_MS_MAX = 50;
  */
 export function countedMsMax(timers: Timers, awaitsNode: boolean): number {
   const idleMs = awaitsNode ? 0 : (timers.nextAt ?? Infinity) - timers.realNow;
-  return Math.max(0, idleMs) + TURN_MS_MAX;
+  return Math.max(0, idleMs) + ITERATION_MS_MAX;
 }

@@ -1,4 +1,4 @@
-// Computations that are too long for one turn of the event loop, such as the placement of all slots.
+// Computations that are too long for one event loop iteration, such as the placement of all slots.
 // With a tenth of a core, that takes seconds, and a leader that sends no heartbeats meanwhile is
 // replaced by one that does the same.
 
@@ -12,7 +12,7 @@ export type Work<T> = Generator<number, T, void>;
 /** A slice takes a few ms before V8 has compiled it. */
 const SLICES_PER_PASS = 4;
 
-/** Lets the event loop turn between slices. */
+/** Lets the event loop run between slices. */
 export function* inSlices<T>(timers: Timers, work: Work<T>): Coroutine<T> {
   for (let handled = 0; ;) {
     const step = work.next();

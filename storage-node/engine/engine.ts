@@ -58,7 +58,7 @@ export interface Engine {
   readonly isFrozen: boolean;
   /** When the last complete scrub ended, in ms since 1970. Undefined: never. */
   readonly scrubbedAt: number | undefined;
-  /** Begins a new scrub of everything, without waiting for its turn. */
+  /** Begins a new scrub of everything, without waiting until it is due. */
   scrub(): void;
   /** How many slots that scrub has checked. It has ended when they are all. */
   readonly scrubbedSlots: number;

@@ -1,8 +1,8 @@
 // Notices when the follower's chain stops being restorable, without reading its files.
 //
-// Each check compares size and modification time of a few finished files, in turn. If the directory
-// itself has changed, which happens about once an hour, it also lists the names. So a deleted,
-// compressed or foreign file is noticed at once, however long the chain is.
+// Each check compares size and modification time of a few finished files, in rotation. If the
+// directory itself has changed, which happens about once an hour, it also lists the names. So a
+// deleted, compressed or foreign file is noticed at once, however long the chain is.
 import type { BackupFile } from "./format.ts";
 import { fingerprintOf, FolderReader } from "./reader.ts";
 

@@ -341,8 +341,8 @@ export class Topology {
   }
 
   /**
-   * Dead nodes that the operator removes by force. This includes removals that still wait for their
-   * turn, because a slot may need several of them.
+   * Dead nodes that the operator removes by force. This includes removals that are still queued,
+   * because a slot may need several of them.
    */
   #givenUp(): ReadonlySet<NodeId> {
     const { peers, state, timers } = this.#epoch;

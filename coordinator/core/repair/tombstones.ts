@@ -12,7 +12,7 @@
 // A member that misses step 3 follows at the next comparison (compare.ts).
 //
 // All slots become due whenever a mark is old enough (version-marks.ts). Anti-entropy compares them
-// in turn, and hands them to `collect`. A slot stays due until it is purged, or needs no purge.
+// in rotation, and hands them to `collect`. A slot stays due until it is purged, or needs no purge.
 
 import { all, type Coroutine, type Future, gather, run, sleep, wait } from "../coroutine.ts";
 import { SLOTS } from "../../../shared/limits.ts";

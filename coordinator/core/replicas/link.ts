@@ -32,7 +32,7 @@ export interface OpListener {
    * the node is asked for the value.
    */
   leftOut?(node: NodeId, found: Metadata): void;
-  /** Called when it is the turn of a large value. If false, the read is settled as CANCELLED. */
+  /** Called before a large value is fetched. If false, the read is settled as CANCELLED. */
   isWanted?(): boolean;
 }
 

@@ -113,7 +113,7 @@ async function waitForItem(pop: Pop, client: Client, waiter: Waiter, untilMs: nu
   let ahead: Waiter | undefined;
   /** As in Redis, a value of another type is only an error before the client blocks. */
   let isBlocked = false;
-  const inTurn: Change = async (tx) => {
+  const popIfFirst: Change = async (tx) => {
     await tx.load(pop.keys);
     const items = pop.sources.map((key) => tx.workingSet.items.get(key));
     const fits = (item: Item | null | undefined): boolean => !!item && typeOf(item.value) === pop.type;
@@ -126,13 +126,13 @@ async function waitForItem(pop: Pop, client: Client, waiter: Waiter, untilMs: nu
     return await pop.attempt(args)(tx);
   };
   const attempt = async (): Promise<Reply> => {
-    const popped = await port.changes.submit(inTurn, pop.keys, client.target);
+    const popped = await port.changes.submit(popIfFirst, pop.keys, client.target);
     return hasFailedOver() ? await putBack(pop.name, popped, client) : popped;
   };
   let reply = await attempt();
   isBlocked = true;
   while (isNil(reply) && (ahead !== undefined || monotonicMs() < untilMs) && !client.isDisconnected()) {
-    const turn = ahead === undefined ? [] : [ahead.left.then(() => true)];
+    const aheadLeft = ahead === undefined ? [] : [ahead.left.then(() => true)];
     ahead = undefined;
     if (hasFailedOver()) {
       const leftMs = Math.max(0, untilMs - monotonicMs());
@@ -141,7 +141,7 @@ async function waitForItem(pop: Pop, client: Client, waiter: Waiter, untilMs: nu
       leader = port.leaderSession();
       continue;
     }
-    const mayHaveItem = await Promise.race([hasItem(pop.sources, port), ...turn]);
+    const mayHaveItem = await Promise.race([hasItem(pop.sources, port), ...aheadLeft]);
     if (mayHaveItem && !client.isDisconnected() && !hasFailedOver()) reply = await attempt();
   }
   return isNil(reply) ? NULL_ARRAY : reply;

@@ -91,7 +91,7 @@ function setOf(members: readonly Reply[]): Reply {
   return set.size === members.length ? set : members;
 }
 
-/** @param items Keys and values in turn. They stay a flat array unless all keys are strings. */
+/** @param items Alternating keys and values. They stay a flat array unless all keys are strings. */
 function mapOf(items: readonly Reply[]): Reply {
   const map = new Map<string, Reply>();
   for (let at = 0; at < items.length; at += 2) {

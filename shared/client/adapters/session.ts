@@ -91,9 +91,9 @@ export class SessionStore extends EventEmitter {
     callbackify(async () => {
       const json = JSON.stringify(session);
       // By default every request saves its session, so those of one page would all conflict. They
-      // take turns instead, but do not each wait for a timeout during an outage.
-      const turn = Promise.resolve(this.#replacing.get(id)).catch(() => checkReachable(this.#kv));
-      const replaced = turn.then(() => this.#replace(id, generation, session, json));
+      // queue instead, but do not each wait for a timeout during an outage.
+      const earlier = Promise.resolve(this.#replacing.get(id)).catch(() => checkReachable(this.#kv));
+      const replaced = earlier.then(() => this.#replace(id, generation, session, json));
       this.#replacing.set(id, replaced);
       try {
         if (await replaced) return;

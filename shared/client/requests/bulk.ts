@@ -1,7 +1,7 @@
 // Runs `getMany`, `putMany` and `deleteMany` with bounded concurrency.
 //
 // All bulk calls of a client share the limits, which leave capacity for its other operations. The
-// calls take turns, and bulk-backlog.ts keeps the program order of each key.
+// calls run round-robin, and bulk-backlog.ts keeps the program order of each key.
 
 import { types } from "node:util";
 import { allSettled } from "../../all-settled.ts";

@@ -8,7 +8,7 @@ export class Pacer {
   readonly #waiting = new SetQueue<() => void>();
   readonly #weightMax: number;
   #weight = 0;
-  /** Turns that the cluster has answered. */
+  /** How many pieces of work the cluster has answered. */
   #answered = 0;
 
   constructor(weightMax: number) {
@@ -16,13 +16,13 @@ export class Pacer {
   }
 
   /**
-   * Runs work of this weight when it is its turn. If no turn is answered for `waitMsMax`, it
-   * starts out of turn, so that in an outage it does not wait for the timeouts of all before it.
+   * Runs work of this weight when there is capacity. If no work is answered for `waitMsMax`, it
+   * starts anyway, so that in an outage it does not wait for the timeouts of all before it.
    * @param work Returns undefined if it got no answer. It must not wait for other paced work.
    */
   async run<Result>(weight: number, waitMsMax: number, work: () => Promise<Result>): Promise<Result> {
     if (this.#weight < this.#weightMax) this.#weight += weight;
-    else await this.#turn(weight, waitMsMax);
+    else await this.#admit(weight, waitMsMax);
     try {
       const result = await work();
       if (result !== undefined) this.#answered++;
@@ -36,7 +36,7 @@ export class Pacer {
     }
   }
 
-  #turn(weight: number, waitMsMax: number): Promise<void> {
+  #admit(weight: number, waitMsMax: number): Promise<void> {
     return new Promise((resolve) => {
       let answered = this.#answered;
       const start = (): void => {

@@ -122,7 +122,7 @@ function readHeaders(file: TableFile): Buffer[] {
   return found;
 }
 
-/** Transactions take turns between the two pages. A new file has transaction 0 in both. */
+/** Transactions alternate between the two pages. A new file has transaction 0 in both. */
 function isPair([newer, older]: readonly Buffer[]): boolean {
   if (!newer || !older) return false;
   const txn = wordAt(newer, AT.txn);
