@@ -82,9 +82,9 @@ async function served(method: string, target: string, body?: object): Promise<Re
 
 /** Another client writes and reads values, and gets each answer in time. */
 async function expectOthersServed(): Promise<void> {
-  for (let turn = 0; turn < 25; turn++) {
-    expect((await served("PUT", `/keys/k${turn}`, { value: `v${turn}` })).status).toBe(200);
-    expect(await (await served("GET", `/keys/k${turn}`)).json()).toMatchObject({ value: `v${turn}` });
+  for (let round = 0; round < 25; round++) {
+    expect((await served("PUT", `/keys/k${round}`, { value: `v${round}` })).status).toBe(200);
+    expect(await (await served("GET", `/keys/k${round}`)).json()).toMatchObject({ value: `v${round}` });
   }
 }
 

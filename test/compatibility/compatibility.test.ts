@@ -35,7 +35,7 @@ describe.skipIf(!hasReleases())("a program that uses all that is public", () => 
   }, 1_800_000);
   afterAll(() => program[Symbol.dispose]());
 
-  // Other files wait for these ports, so the turn begins after the larger part.
+  // Other files wait for these ports, so it takes them after the larger part.
   describe("also at the usual ports", () => {
     useUsualPorts();
     beforeAll(async () => {

@@ -74,8 +74,8 @@ function shapeFor(rules: readonly string[]): Shape {
 function kindOf(seed: number, { shape, etcd = false }: Flags): Kind {
   if (shape !== "all") return { shape, etcd };
   const shapes = Object.keys(SHAPES) as Shape[];
-  const { [seed % (shapes.length + 1)]: turn } = shapes;
-  return turn === undefined ? { shape: "any", etcd: true } : { shape: turn, etcd };
+  const { [seed % (shapes.length + 1)]: shapeOfSeed } = shapes;
+  return shapeOfSeed === undefined ? { shape: "any", etcd: true } : { shape: shapeOfSeed, etcd };
 }
 
 function optionsOf({ shape, etcd }: Kind, { without }: Flags): RunOptions {

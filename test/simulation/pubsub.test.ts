@@ -110,7 +110,7 @@ test("the leader drops the subscriptions of a port that has vanished", async () 
   });
 });
 
-test("expensive patterns lose no message, and the leader spreads their work over turns", async () => {
+test("expensive patterns lose no message, and the leader spreads their work over iterations", async () => {
   const cluster = new ScriptedCluster(1, new Set(), {});
   const subscriber = new RecordingSubscriber();
   const channel = `${"a".repeat(1_000)}b`;
@@ -155,7 +155,7 @@ test("an application at the limit of ports, or of waiting requests, cuts off onl
   const ports = [...blogPorts.flatMap((client) => listening(client, blog)), ...listening(-1, shop)];
   expect(refusedIn(ports)).toEqual([blogPorts.at(-1)]);
 
-  // The patterns use up the turn, so the requests after the first message wait.
+  // The patterns use up the iteration, so the requests after the first message wait.
   const patterns = [500, 501, 502, 503, 504].map((length) => `*${"a".repeat(length)}b`);
   const expensive = [
     ...patterns.map((name) => ({ op: "subscribe", subscriber: 1, name, pattern: true })),

@@ -4,7 +4,7 @@
 // The cluster starts without faults. Then clients, topology changes and faults run concurrently. In
 // the end all faults are healed. From then on every open operation must finish in time (liveness),
 // replicas must converge, and a partition that stays busy must lose its garbage. Every key is read once more, and the histories are checked.
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate as nextIteration } from "node:timers/promises";
 import { ApplicationClients } from "./workloads/applications.ts";
 import { Churn } from "./workloads/churn.ts";
 import { Clients } from "./workloads/clients.ts";
@@ -194,7 +194,7 @@ class Run {
     try {
       return await this.#toTheEnd();
     } finally {
-      await nextTurn();
+      await nextIteration();
       undo();
     }
   }

@@ -73,7 +73,7 @@ const step = fc.oneof(
   { weight: 8, arbitrary: fc.record({ start: fc.constantFrom(...Object.keys(OPERATIONS)), target }) },
   { weight: 4, arbitrary: fc.constant({ toggle: true }) },
   { weight: 3, arbitrary: fc.record({ advanceMs: fc.constantFrom(1, 900, 6_000, 48 * HOUR_MS) }) },
-  { weight: 4, arbitrary: fc.record({ turns: fc.integer({ min: 1, max: 8 }) }) },
+  { weight: 4, arbitrary: fc.record({ iterations: fc.integer({ min: 1, max: 8 }) }) },
   { weight: LONG ? 1 : 0, arbitrary: fc.record({ restart: target }) },
 );
 
@@ -99,12 +99,12 @@ exports.runPrograms = async (library, fakes, isInstalled) => {
   let keys = 0;
   const run = async (steps) => {
     const running = [];
-    for (const { start, target, toggle: toggles, advanceMs, turns = 0, restart } of steps) {
+    for (const { start, target, toggle: toggles, advanceMs, iterations = 0, restart } of steps) {
       if (start) running.push(stores.clients[target].then((kv) => OPERATIONS[start](kv, `key${keys++}`, library)));
       running.at(-1)?.catch(() => {}); // it is awaited below
       if (toggles) toggle();
       if (advanceMs && isInstalled) fakes.advance(advanceMs);
-      for (let turn = 0; turn < turns; turn++) await stat(__filename); // needs no timer
+      for (let iteration = 0; iteration < iterations; iteration++) await stat(__filename); // needs no timer
       if (restart) await Promise.all(running).then(() => stores.restart(restart));
       checkFakes();
     }

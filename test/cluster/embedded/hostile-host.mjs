@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import fs from "node:fs";
-import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
+import { setImmediate as nextIteration, setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { Queue, Worker } from "bullmq";
 import { bullmqBackend } from "holdfast/bullmq";
@@ -87,7 +87,7 @@ async function untilAdvanced(act) {
 // The host.
 
 async function block(ms) {
-  await nextTurn();
+  await nextIteration();
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 }
 
@@ -109,7 +109,7 @@ let others = 0;
 const ACTS = {
   block,
   fillThreads,
-  longTurns: (ms) => untilAdvanced(() => block(ms)),
+  longIterations: (ms) => untilAdvanced(() => block(ms)),
   slowThreads: (ms) => untilAdvanced(() => fillThreads(ms)),
   /** It outlives the session, and must not keep the directory locked. */
   startChild: async () => void children.push(spawn("cat", { stdio: ["pipe", "ignore", "ignore"] })),

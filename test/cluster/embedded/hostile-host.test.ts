@@ -32,7 +32,7 @@ const once = fc.oneof(
   fc.constantFrom<Act>(["startChild"], ["openOther"]),
 );
 /** Two of them at once, or longer steps, would not leave an operation its 60 seconds. */
-const repeated = fc.oneof(timed("longTurns", 1, LONG ? 1_500 : 200), timed("slowThreads", 1, LONG ? 1_500 : 200));
+const repeated = fc.oneof(timed("longIterations", 1, LONG ? 1_500 : 200), timed("slowThreads", 1, LONG ? 1_500 : 200));
 const few = fc.array(once, { maxLength: 2 });
 const row = fc.oneof(few, fc.tuple(repeated, fc.constantFrom<Act>(["startChild"], ["openOther"])));
 const session = fc.record({
@@ -44,7 +44,7 @@ const session = fc.record({
 const working = (...rows: Act[][]): Session[] => [{ whileOpening: [], whileWorking: rows, whileClosing: [] }];
 /** Each outlasts a timeout that a server has. */
 const EXAMPLES: Session[][] = [
-  working([["slowThreads", 1]], [["longTurns", 1_100]]),
+  working([["slowThreads", 1]], [["longIterations", 1_100]]),
   working([["slowThreads", 1]], [["fillThreads", 13_000]], [["block", 15_000]]),
   [{ whileOpening: [["fillThreads", 12_000]], whileWorking: [], whileClosing: [["fillThreads", 12_000]] }],
 ];

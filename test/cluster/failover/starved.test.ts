@@ -2,8 +2,8 @@
 // has to send heartbeats between its work, or a standby replaces it and begins the same work again.
 // The test prints the longest pause of writes. `SHARE=1` measures it without a limit.
 //
-// A new leader starts its background work in one turn, which takes up to 190 ms of a slow core. With
-// `SHARE=0.1` that exceeds the election timeout, so the result then depends on the machine.
+// A new leader starts its background work in one iteration, which takes up to 190 ms of a slow
+// core. With `SHARE=0.1` that exceeds the election timeout, so the result depends on the machine.
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, expect } from "vitest";
 import { connect } from "../../../shared/client/client.ts";

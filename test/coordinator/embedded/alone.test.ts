@@ -1,6 +1,6 @@
 // An embedded store through stalls, sleeps and idle times (C18). The clocks jump, so nothing waits.
 // test/cluster/embedded/hostile-host.test.ts blocks a real process.
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate as nextIteration } from "node:timers/promises";
 import { afterEach, expect, test, vi } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
@@ -32,11 +32,11 @@ function controlClocks() {
 test("a stall before any step of an operation costs neither the operation nor the epoch", async () => {
   const kv = await opened();
   const { stall } = controlClocks();
-  for (let turns = -1; turns < 5; turns++) {
-    const counted = turns < 0 ? undefined : kv.increment("count");
-    for (let turn = 0; turn < turns; turn++) await nextTurn();
+  for (let iterations = -1; iterations < 5; iterations++) {
+    const counted = iterations < 0 ? undefined : kv.increment("count");
+    for (let iteration = 0; iteration < iterations; iteration++) await nextIteration();
     stall(15_000);
-    expect((await (counted ?? kv.increment("count"))).value).toBe(turns + 2);
+    expect((await (counted ?? kv.increment("count"))).value).toBe(iterations + 2);
   }
   expect((await kv.put("a", "1")).version).toMatch(/^1\./);
 });

@@ -43,7 +43,7 @@ test("after a disk error, the write is unknown, and all operations fail until th
   const changes = kv.watch()[Symbol.asyncIterator]();
   await changes.next();
   const during = kv.put("during", "1");
-  await new Promise(setImmediate); // it was sent, and the node writes it in a later turn
+  await new Promise(setImmediate); // it was sent, and the node writes it in a later iteration
   files.before = (operation, name) =>
     operation === "write" && name.includes("log-") ? new NotOnDiskError("EIO: the disk is broken") : undefined;
   const unknown = { outcome: "unknown", message: expect.stringContaining("the disk is broken") };

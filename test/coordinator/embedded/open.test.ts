@@ -58,7 +58,7 @@ test("a BullMQ worker gets the jobs of a queue", async () => {
   await Promise.all([worker.close(), queue.close()]);
 });
 
-test("a loop of awaited operations lets the event loop turn", async () => {
+test("a loop of awaited operations lets the event loop run", async () => {
   const kv = await opened();
   for (const operation of [() => kv.put("a", "1"), () => kv.get("a")]) {
     for (let round = 0; round < 30; round++) {

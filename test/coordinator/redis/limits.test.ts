@@ -58,15 +58,15 @@ test.each(["SUNION LONG b", "SUNION b LONG", "RENAME b LONG"])(
   },
 );
 
-test("other clients get a turn while a long transaction runs", async () => {
+test("other clients are served while a long transaction runs", async () => {
   const send = clientOf(memoryStore());
   await send("MULTI");
   for (let count = 0; count < 9_000; count++) await send(`INCRBYFLOAT f ${"9".repeat(300)}`);
-  let turns = 0;
-  const timer = setInterval(() => turns++, 1);
+  let iterations = 0;
+  const timer = setInterval(() => iterations++, 1);
   await send("EXEC");
   clearInterval(timer);
-  expect(turns).toBeGreaterThan(0);
+  expect(iterations).toBeGreaterThan(0);
 });
 
 test("a transaction has at most 64 MiB", async () => {

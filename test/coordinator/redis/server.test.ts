@@ -369,9 +369,9 @@ describe("commands", () => {
     for (const pageKeys of [7, 1_000]) {
       const found: Value[] = [];
       let cursor: Value = "0";
-      for (let turn = 0; turn === 0 || cursor !== "0"; turn++) {
+      for (let round = 0; round === 0 || cursor !== "0"; round++) {
         const line = `SCAN ${String(cursor)} MATCH scan:* COUNT ${pageKeys}`;
-        const [reply] = await ask(ports[turn % count] ?? port, line);
+        const [reply] = await ask(ports[round % count] ?? port, line);
         const [next, page] = reply as readonly [string, readonly string[]];
         if (count === 1) expect(page.length).toBeLessThanOrEqual(pageKeys);
         found.push(...page);

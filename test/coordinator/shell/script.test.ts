@@ -234,7 +234,7 @@ test("a script waits for a slow reader, so its output does not pile up in memory
   const output = new Writable({ write: (_chunk, _encoding, done) => void (release = done) });
   const running = runLines(["get key0", "get key0", "get key0"], { cluster, output });
   await soon(() => expect(cluster.received).toHaveLength(1));
-  for (let turn = 0; turn < 50; turn++) await new Promise((resolve) => setImmediate(resolve)); // enough for all three
+  for (let iteration = 0; iteration < 50; iteration++) await new Promise((resolve) => setImmediate(resolve)); // enough for all three
   expect(cluster.received).toHaveLength(1);
   const releasing = setInterval(() => release(), 1);
   expect((await running).status).toBe(0);

@@ -97,7 +97,7 @@ test("a value of another type is refused, and the error names putJson", async ()
   await expect(put).rejects.toThrow("must be a string or a Uint8Array, not object: putJson stores it as JSON");
 });
 
-test("the calls of one turn are sent in one line", async () => {
+test("the calls of one iteration are sent in one line", async () => {
   const server = await start();
   const kv = await client(server.address);
   const all = { consistency: "all" } as const; // compact rows only share a line if their deadlines are equal

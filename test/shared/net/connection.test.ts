@@ -60,7 +60,7 @@ describe("receiving", () => {
     const recorder = await recorderOf(server);
     client.socket.write('{"id":1}\n'.repeat(100));
     await until("100 lines", () => recorder.events.length === 100);
-    expect(recorder.turns).toBe(1);
+    expect(recorder.iterations).toBe(1);
   });
 
   test("a line that is too long gets an error and closes the connection, and later lines are ignored", async () => {
@@ -82,7 +82,7 @@ describe("receiving", () => {
       const recorder = await recorderOf(server, index + 1);
       client.socket.write(Buffer.from(`${first}{"id":1,"op":"put"}\n`, "latin1"));
       await until("both ends to close", () => client.ended() && recorder.closedReasons.length === 1);
-      expect(recorder.turns).toBe(0);
+      expect(recorder.iterations).toBe(0);
       expect(client.text()).toMatch(/^\{"status":"error".*\}\n$/);
       expect(recorder.closedReasons[0]).toContain("the first line is not a JSON object");
     }
@@ -128,7 +128,7 @@ describe("receiving", () => {
 });
 
 describe("sending", () => {
-  test("all messages of one turn are sent with one write", async () => {
+  test("all messages of one iteration are sent with one write", async () => {
     await using server = await testServer();
     const socket = connect({ host: "127.0.0.1", port: server.listener.port, allowHalfOpen: true });
     await new Promise((resolve) => socket.once("connect", resolve));
@@ -235,7 +235,7 @@ describe("sending", () => {
     client.socket.destroy();
   });
 
-  test("the limit also holds within one turn", async () => {
+  test("the limit also holds within one iteration", async () => {
     const outputBytesMax = 1 << 20;
     await using server = await testServer({ outputBytesMax });
     const client = await rawClient(server);

@@ -1,6 +1,6 @@
 // The network inside a process. The oracle is what TCP promises: the bytes that were written, in
 // order, and none while the reader is paused.
-import { setImmediate as turn } from "node:timers/promises";
+import { setImmediate as nextIteration } from "node:timers/promises";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { EMBEDDED_NODE, InsideNetwork } from "../../../shared/net/inside.ts";
@@ -27,7 +27,7 @@ function eventsOf(socket: Transport): string[] {
 }
 
 const STEP = fc.oneof(
-  fc.constantFrom("pause", "resume", "turn"),
+  fc.constantFrom("pause", "resume", "iteration"),
   fc.record({ text: fc.string({ unit: "grapheme" }) }),
   fc.record({ bytes: fc.constantFrom(1, 65_535, 65_536, 65_537, 200_000), fill: fc.nat(255) }),
 );
@@ -43,7 +43,7 @@ test("a pipe delivers what was written, in order, and not while it is paused", a
       received.push(chunk);
     });
     for (const step of steps) {
-      if (step === "turn") await turn();
+      if (step === "iteration") await nextIteration();
       else if (typeof step === "string") {
         isPaused = step === "pause";
         server[step]();
@@ -57,7 +57,7 @@ test("a pipe delivers what was written, in order, and not while it is paused", a
     client.destroySoon();
     isPaused = false;
     server.resume();
-    await turn();
+    await nextIteration();
     expect(Buffer.concat(received).equals(Buffer.concat(sent))).toBe(true);
     expect(events).toEqual(["end"]);
   });
@@ -69,7 +69,7 @@ test("an end that is destroyed closes the other one, even if that is paused", as
   const events = eventsOf(server);
   server.pause();
   client.destroy();
-  await turn();
+  await nextIteration();
   expect(events).toEqual(["the peer cut the connection", "close"]);
 });
 
@@ -78,7 +78,7 @@ test("a cut closes all connections, and refuses new ones", async () => {
   const before = eventsOf(client);
   network.cut("it is over");
   const after = eventsOf(network.dialAsClient(EMBEDDED_NODE));
-  await turn();
+  await nextIteration();
   expect(before).toEqual(["it is over", "close"]);
   expect(after).toEqual([`nothing listens at ${EMBEDDED_NODE}`, "close"]);
 });
@@ -90,7 +90,7 @@ test("what a server's handler throws is reported instead of uncaught", async () 
     throw bug;
   });
   client.write("x");
-  await turn();
+  await nextIteration();
   expect(crashes).toEqual([bug]);
 });
 

@@ -16,7 +16,7 @@ export class Recorder implements ConnectionHandlers {
   readonly connection: NdjsonConnection;
   readonly events: unknown[] = [];
   readonly closedReasons: string[] = [];
-  turns = 0;
+  iterations = 0;
   onLine: (message: Record<string, unknown>) => void = () => {};
 
   constructor(connection: NdjsonConnection) {
@@ -24,7 +24,7 @@ export class Recorder implements ConnectionHandlers {
   }
 
   lines(messages: Record<string, unknown>[]): void {
-    this.turns++;
+    this.iterations++;
     for (const message of messages) {
       this.events.push(message);
       this.onLine(message);

@@ -68,7 +68,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
 
   // Leadership and requests.
   "coordinator/core/coordinator.ts": [["A4", "this.#router.tableChanged(this.#appTable)", "undefined"]],
-  "coordinator/core/alone.ts": [["C18-turns", "Math.max(0, idleMs) + ITERATION_MS_MAX", "Infinity"]],
+  "coordinator/core/alone.ts": [["C18-iterations", "Math.max(0, idleMs) + ITERATION_MS_MAX", "Infinity"]],
   "coordinator/core/election/heartbeats.ts": [
     ["A5-lease", "return <<this.#host.timers.now - this.#confirmedAt>>;", "0"],
     ["C18", "this.#host.holdsLock === true", "false"],

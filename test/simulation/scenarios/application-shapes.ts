@@ -20,7 +20,7 @@ function only(random: Random, keys: number, applications: ApplicationPlan): Scen
 /** Clients take turns with a lock, while answers are slow and leaders change (U4). */
 function locking(random: Random): Scenario {
   return {
-    ...only(random, 1, { does: "locks", clients: 4, turns: 6, pauseMsMax: 1_000, timeoutMs: 5_000 }),
+    ...only(random, 1, { does: "locks", clients: 4, rounds: 6, pauseMsMax: 1_000, timeoutMs: 5_000 }),
     faults: pick<readonly Fault[]>(random, [
       ["delay answers"],
       [
@@ -48,7 +48,7 @@ function locking(random: Random): Scenario {
 function transferring(random: Random): Scenario {
   const timeoutMs = pick(random, [300, 1_000]);
   return {
-    ...only(random, 1, { does: "transfers", clients: between(random, 2, 4), turns: 15, pauseMsMax: 300, timeoutMs }),
+    ...only(random, 1, { does: "transfers", clients: between(random, 2, 4), rounds: 15, pauseMsMax: 300, timeoutMs }),
     slots: 16,
     nodes: between(random, 3, 6),
     faults: ["pause node", "partition", "crash node", "crash coordinator"],
@@ -65,8 +65,8 @@ function transferring(random: Random): Scenario {
 function pipelining(random: Random): Scenario {
   const keys = between(random, 1, 3);
   const { fault, faultEveryMs, ...pace } = chance(random, 0.5)
-    ? ({ fault: "lose answers", faultEveryMs: 500, turns: 12, pauseMsMax: 100 } as const)
-    : ({ fault: "stop leader", faultEveryMs: 150, turns: 25, pauseMsMax: 5 } as const);
+    ? ({ fault: "lose answers", faultEveryMs: 500, rounds: 12, pauseMsMax: 100 } as const)
+    : ({ fault: "stop leader", faultEveryMs: 150, rounds: 25, pauseMsMax: 5 } as const);
   const scenario = only(random, keys, { does: "pipelines", clients: 4, timeoutMs: 5_000, ...pace });
   const counters = chance(random, 0.5) ? [COUNTER] : [];
   return {
@@ -81,7 +81,7 @@ function pipelining(random: Random): Scenario {
 /** Clients write after seconds of silence, to a leader that may have hung meanwhile (C8). */
 function sporadic(random: Random): Scenario {
   return {
-    ...only(random, 5, { does: "pipelines", clients: 4, turns: 8, pauseMsMax: 4_000, timeoutMs: 10_000 }),
+    ...only(random, 5, { does: "pipelines", clients: 4, rounds: 8, pauseMsMax: 4_000, timeoutMs: 10_000 }),
     faults: pick<readonly Fault[]>(random, [["stop leader"], ["freeze leader"], ["pause coordinator", "hand over"]]),
     faultEveryMs: pick(random, [500, 2_000]),
     downMsMax: 4_000,
@@ -94,7 +94,7 @@ function sporadic(random: Random): Scenario {
  * lead, and clients are served again within seconds.
  */
 function secluded(random: Random): Scenario {
-  const scenario = only(random, 5, { does: "pipelines", clients: 4, turns: 10, pauseMsMax: 500, timeoutMs: 5_000 });
+  const scenario = only(random, 5, { does: "pipelines", clients: 4, rounds: 10, pauseMsMax: 500, timeoutMs: 5_000 });
   return {
     ...scenario,
     clients: { ...scenario.clients, clients: 0 },
@@ -111,7 +111,7 @@ function secluded(random: Random): Scenario {
  */
 function retransmitting(random: Random): Scenario {
   return {
-    ...only(random, 1, { does: "lateWrites", clients: 4, turns: 3, pauseMsMax: 300, timeoutMs: 2_000 }),
+    ...only(random, 1, { does: "lateWrites", clients: 4, rounds: 3, pauseMsMax: 300, timeoutMs: 2_000 }),
     faults: pick<readonly Fault[]>(random, [[], ["hand over", "crash coordinator", "pause node", "pause coordinator"]]),
     faultEveryMs: 4_000,
     lateness: 1,
@@ -146,7 +146,7 @@ function publishing(random: Random): Scenario {
 /** Operators add and revoke tokens while leaders change and nodes restart (A1, A4, A5). */
 function revoking(random: Random): Scenario {
   return {
-    ...only(random, 1, { does: "tokens", clients: 3, turns: 20, pauseMsMax: 800, timeoutMs: 2_000 }),
+    ...only(random, 1, { does: "tokens", clients: 3, rounds: 20, pauseMsMax: 800, timeoutMs: 2_000 }),
     slots: 16,
     nodes: pick(random, [2, 3, 3, 7]),
     faults: pick<readonly Fault[]>(random, [
@@ -166,7 +166,7 @@ function streaming(random: Random): Scenario {
   const timeoutMs = pick(random, [150, 400, 2_000, 20_000]);
   const pauseMsMax = pick(random, [10, 500]);
   return {
-    ...only(random, 1, { does: "streams", clients: between(random, 2, 4), turns: 8, pauseMsMax, timeoutMs }),
+    ...only(random, 1, { does: "streams", clients: between(random, 2, 4), rounds: 8, pauseMsMax, timeoutMs }),
     slots: 16,
     nodes: between(random, 3, 5),
     faults: pick<readonly Fault[]>(random, [
@@ -186,14 +186,14 @@ function streaming(random: Random): Scenario {
 /** The same faults, while a stream is deleted beneath its readers, and grows again (S5, S6). */
 function refilling(random: Random): Scenario {
   const pauseMsMax = pick(random, [30, 300]);
-  const applications = { does: "refills", clients: 3, turns: 15, pauseMsMax, timeoutMs: 2_000 } as const;
+  const applications = { does: "refills", clients: 3, rounds: 15, pauseMsMax, timeoutMs: 2_000 } as const;
   return { ...streaming(random), applications };
 }
 
 /** The same faults, while clients call `delete` beside each other's adds (S7). */
 function erasing(random: Random): Scenario {
   const pauseMsMax = pick(random, [5, 100]);
-  const applications = { does: "erases", clients: 4, turns: 15, pauseMsMax, timeoutMs: 2_000 } as const;
+  const applications = { does: "erases", clients: 4, rounds: 15, pauseMsMax, timeoutMs: 2_000 } as const;
   return { ...streaming(random), applications };
 }
 

@@ -183,9 +183,9 @@ export class Faults {
         return this.#moveAllClocks();
       case "sleep":
         return this.#sleep();
-      case "long turns":
+      case "long iterations":
         world.trace("the application blocks the event loop");
-        return world.blockTurns(between(random, 1, 6), between(random, 60, 2_500));
+        return world.blockIterations(between(random, 1, 6), between(random, 60, 2_500));
       case "restart machine":
         return this.#restartMachine();
       case "power cut":

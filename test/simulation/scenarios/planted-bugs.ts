@@ -71,7 +71,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("C17", "full", "full disks refuse the values of a committed transaction", 0.33),
   bug("C17-refuse", "full", "new puts use up the reserve of full disks"),
   bug("C18", "alone", "the leader of an embedded store waits for heartbeats"),
-  bug("C18-turns", "alone", "timeouts count while the application blocks the event loop"),
+  bug("C18-iterations", "alone", "timeouts count while the application blocks the event loop"),
   bug("U1", "updating", "an update gets another value than the one that a quorum agreed on"),
   bug("U2", "interrupted", "a retry misses its first attempt, because that value has expired"),
   bug("U3", "interrupted", "an update is refused because of increments that may still fail"),

@@ -112,7 +112,7 @@ export type ShapedFault =
   | "wrong clock"
   | "clocks jump"
   | "sleep"
-  | "long turns"
+  | "long iterations"
   | "restart machine"
   | "old copy"
   | "damage disks"

@@ -502,7 +502,7 @@ function alone(random: Random): Scenario {
     zones: false,
     clients: { ...clients, pauseMsMax: pick(random, [50, 500]), retryMsMax: 1_000 },
     transactors,
-    faults: ["long turns", "restart machine", "stall disk", "disk full"],
+    faults: ["long iterations", "restart machine", "stall disk", "disk full"],
     faultEveryMs: pick(random, [500, 2_000]),
     directReadEveryMs: 100,
   };

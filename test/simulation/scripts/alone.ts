@@ -2,8 +2,8 @@
 import { A, FIRST, KEY, resultOf, type Scripts } from "./script.ts";
 
 const EMBEDDED = { alone: true, members: 1 };
-const TURNS = 30;
-const TURN_MS = 1_200;
+const ITERATIONS = 30;
+const ITERATION_MS = 1_200;
 
 export const ALONE_SCRIPTS: Scripts = {
   // A write waits for a thread, and the node refuses heartbeats meanwhile.
@@ -20,14 +20,14 @@ export const ALONE_SCRIPTS: Scripts = {
   },
 
   // The store is opened again, and each vote takes longer than its timeout.
-  "C18-turns": {
+  "C18-iterations": {
     ...EMBEDDED,
     run({ world }) {
       world.crashCoordinator(FIRST);
       world.runFor(2_000);
       world.startCoordinator(FIRST);
-      world.blockTurns(TURNS, TURN_MS);
-      world.runFor((TURNS - 1) * TURN_MS);
+      world.blockIterations(ITERATIONS, ITERATION_MS);
+      world.runFor((ITERATIONS - 1) * ITERATION_MS);
       return world.coordinator?.role;
     },
     withRule: "leader",

@@ -1,5 +1,5 @@
 // Scripted scenarios for the rules that the client library keeps.
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate as nextIteration } from "node:timers/promises";
 import { attempt, type KvClient } from "../../../shared/client/client.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { sleep } from "../workloads/application.ts";
@@ -27,7 +27,7 @@ export async function withClient(
     await Promise.all([result, world.runAsyncUntil(() => isOver)]);
     return await result;
   } finally {
-    await nextTurn();
+    await nextIteration();
     restore();
   }
 }

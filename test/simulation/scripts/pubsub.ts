@@ -1,5 +1,5 @@
 // Scripted scenarios for pub/sub (P). Most observe which rule the checker finds violated.
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate as nextIteration } from "node:timers/promises";
 import { VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
 import { LOST_WITHIN_MS, type PubSubHistory, violationOfPubSub } from "../checkers/pubsub.ts";
 import { sleep } from "../workloads/application.ts";
@@ -29,7 +29,7 @@ export async function withPorts(
     await Promise.all([result, world.runAsyncUntil(() => isOver, 120_000)]);
     return await result;
   } finally {
-    await nextTurn();
+    await nextIteration();
     restore();
   }
 }

@@ -21,7 +21,7 @@ export interface Application {
   readonly violation: string | undefined;
   /** Checks its keys at the end of the run. @returns the violation */
   judge?(valueOf: (key: string) => unknown): string | undefined;
-  /** A new client. Returns what it does in each turn. */
+  /** A new client. Returns what it does in each round. */
   begin(kv: KvClient, number: number, random: Random): () => Promise<void>;
 }
 

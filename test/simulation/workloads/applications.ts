@@ -17,8 +17,8 @@ export interface ApplicationPlan {
   readonly does: keyof typeof APPLICATIONS;
   readonly clients: number;
   /** How often each client does it. */
-  readonly turns: number;
-  /** Longest pause before each turn. */
+  readonly rounds: number;
+  /** Longest pause before each round. */
   readonly pauseMsMax: number;
   /** How long an operation takes at most, with its retries. */
   readonly timeoutMs: number;
@@ -69,13 +69,13 @@ export class ApplicationClients {
   }
 
   async #work(number: number): Promise<void> {
-    const { turns, pauseMsMax, timeoutMs } = this.#plan;
+    const { rounds, pauseMsMax, timeoutMs } = this.#plan;
     await using kv = libraryClient(this.#world, new Process(`client ${number}`, this.#world.timers), timeoutMs);
     const random = this.#world.stream(`client ${number}`);
-    const turn = this.application.begin(kv, number, random);
-    for (let left = turns; left > 0; left--) {
+    const round = this.application.begin(kv, number, random);
+    for (let left = rounds; left > 0; left--) {
       await sleep(random() * pauseMsMax);
-      await turn();
+      await round();
     }
   }
 }

@@ -29,11 +29,11 @@ export class LateWriters implements Application {
     return this.#writers.find(({ violation }) => violation !== undefined)?.violation;
   }
 
-  /** Each turn has processes of its own, which can be killed. */
+  /** Each round has processes of its own, which can be killed. */
   begin(_kv: KvClient, number: number, random: Random): () => Promise<void> {
     const writer = new Writer(this.#world, number, random);
     this.#writers.push(writer);
-    return () => writer.turn();
+    return () => writer.round();
   }
 
   judge(valueOf: (key: string) => unknown): string | undefined {
@@ -61,7 +61,7 @@ class Writer {
     this.#counter = `counter:${number}`;
   }
 
-  async turn(): Promise<void> {
+  async round(): Promise<void> {
     const { timers } = this.#world;
     const random = this.#random;
     const process = new Process(this.#name, timers);

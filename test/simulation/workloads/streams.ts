@@ -10,7 +10,7 @@ import { between, chance, pick, type Random } from "../world/random.ts";
 const STREAMS = ["chat", "orders"] as const;
 /** Each atomic commit adds one to it, and a message to both streams. */
 const COUNTER = "commits";
-const ADDS_PER_TURN_MAX = 3;
+const ADDS_PER_ROUND_MAX = 3;
 const MESSAGES_MAX = 100;
 const CATCHES_UP = 0.3;
 const POLL_MS = 50;
@@ -43,7 +43,7 @@ export class StreamUsers implements Application {
     const positions = { chat: 0, orders: 0 };
     for (const name of STREAMS) void this.#read(kv, client, name, positions);
     return async () => {
-      const count = between(random, 1, ADDS_PER_TURN_MAX);
+      const count = between(random, 1, ADDS_PER_ROUND_MAX);
       await Promise.all(Array.from({ length: count }, () => this.#add(kv, client, random)));
       if (!chance(random, CATCHES_UP)) return;
       const wanted = { ...this.#confirmed };

@@ -1,7 +1,7 @@
 // A whole cluster in one process: storage nodes, coordinators and clients run their real code on a
 // virtual clock, network and disk. One seed determines every random choice, so a run can be
 // replayed exactly. This file only connects the parts. Faults are in scenarios/faults.ts.
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate as nextIteration } from "node:timers/promises";
 import { OwnTime, TIME_UNSURE } from "../../../shared/model/cluster-time.ts";
 import { answersIn } from "../../../shared/protocol/compact.ts";
 import { asRequested } from "../../support/compact-line.ts";
@@ -223,15 +223,15 @@ export class World {
   }
 
   /**
-   * The application of an embedded store blocks the event loop, turn after turn. Each message and
-   * each sync takes one turn.
+   * The application of an embedded store blocks the event loop, again and again. Each message and
+   * each sync takes one iteration.
    */
-  blockTurns(turns: number, turnMs: number): void {
+  blockIterations(iterations: number, iterationMs: number): void {
     const processes = [...this.nodes.values(), ...this.coordinators.values()].map(({ process }) => process);
     for (const process of processes) process.pause();
-    this.timers.after(turnMs, () => {
+    this.timers.after(iterationMs, () => {
       for (const process of processes) process.resume();
-      if (turns > 1) this.blockTurns(turns - 1, turnMs);
+      if (iterations > 1) this.blockIterations(iterations - 1, iterationMs);
     });
   }
 
@@ -270,7 +270,7 @@ export class World {
     const limit = this.timers.now + limitMs;
     while (!condition()) {
       this.#step(limit);
-      await nextTurn();
+      await nextIteration();
     }
   }
 

@@ -9,7 +9,7 @@ import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
-import { setImmediate as turn } from "node:timers/promises";
+import { setImmediate as nextIteration } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { SLOTS } from "../../../shared/limits.ts";
 import type { openDiskEngine } from "../../../storage-node/engine/disk-engine.ts";
@@ -75,13 +75,13 @@ function median(values: readonly number[]): number {
   return [...values].sort((a, b) => a - b)[values.length >> 1] ?? Number.NaN;
 }
 
-/** The longest turn of the event loop. */
+/** The longest iteration of the event loop. */
 async function longestStepMs(work: Promise<unknown>): Promise<number> {
   let isOver = false;
   void work.finally(() => (isOver = true));
   let longest = 0;
   for (let last = cpuMs(); !isOver;) {
-    await turn();
+    await nextIteration();
     const now = cpuMs();
     longest = Math.max(longest, now - last);
     last = now;
@@ -140,7 +140,7 @@ const FIGURES: Readonly<Record<string, (subject: Subject) => Promise<Figures>>> 
       const records = Array.from({ length: BATCH }, (_, n) => subject.write(keyOf(((start + n) * 7_919) % 10_000_019)));
       while (!subject.engine.accepts(BATCH * 200)) {
         refusedSince ??= performance.now();
-        await turn();
+        await nextIteration();
       }
       if (refusedSince !== undefined) longest = Math.max(longest, performance.now() - refusedSince);
       refusedSince = undefined;

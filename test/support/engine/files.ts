@@ -127,7 +127,7 @@ export class SimulatedFiles implements FileLayer {
     this.#alive();
     if (this.stuck?.(operation, basename(path))) await new Promise<never>(() => undefined);
     this.#begin(operation, path);
-    for (let turns = Math.floor(this.#random() * 3); turns > 0; turns--)
+    for (let iterations = Math.floor(this.#random() * 3); iterations > 0; iterations--)
       await new Promise((resolve) => setImmediate(resolve));
     this.#alive();
   }

@@ -5,16 +5,16 @@ import { afterAll, beforeAll } from "vitest";
 import { until } from "../polling.ts";
 import { listenOn } from "../ports.ts";
 
-/** Whoever listens on it has the turn. It is below the ranges of `freePort`. */
-const TURN_PORT = 19_999;
-/** Each file that has its turn earlier has time limits of its own. */
+/** Whoever listens on it holds the lock. It is below the ranges of `freePort`. */
+const LOCK_PORT = 19_999;
+/** Each file that gets the lock earlier has time limits of its own. */
 const NO_LIMIT = Infinity;
 
 /** For a file or a suite, before its other hooks. */
 export function useUsualPorts(): void {
-  let turn: Server | undefined;
+  let lock: Server | undefined;
   beforeAll(async () => {
-    turn = await until("the usual ports", () => listenOn(TURN_PORT), NO_LIMIT);
+    lock = await until("the usual ports", () => listenOn(LOCK_PORT), NO_LIMIT);
   }, NO_LIMIT);
-  afterAll(() => void turn?.close());
+  afterAll(() => void lock?.close());
 }

@@ -67,7 +67,7 @@ test("a large value is forwarded in the pieces that arrived, and is only decoded
   expect(JSON.parse(JSON.stringify(large[0]))).toEqual({ ...write, value: "value 1" });
 });
 
-test("lines with the same writes share their bytes until the turn ends", () => {
+test("lines with the same writes share their bytes until the iteration ends", () => {
   const texts = newTexts();
   const writes = Array.from({ length: 5 }, (_, n) => ({ ...write, key: `k${n}` }));
   const [first, second, other] = [writes, [...writes], writes.slice(1)].map((ops, n) =>

@@ -1,4 +1,4 @@
-// Compact answers: the answers of one turn to one client are batched into one line.
+// Compact answers: the answers of one iteration to one client are batched into one line.
 import { expect, test } from "vitest";
 import { CompactAnswers } from "../../../../coordinator/core/requests/compact-answers.ts";
 import type { ClientNumber } from "../../../../coordinator/core/sequencer/operation.ts";
@@ -12,7 +12,7 @@ function collectAnswers(): { readonly answers: CompactAnswers; readonly sent: (r
   return { answers, sent };
 }
 
-test("the answers of a turn are sent in one line, but only to clients that know the compact form", () => {
+test("the answers of an iteration are sent in one line, but only to clients that know the compact form", () => {
   const { answers, sent } = collectAnswers();
   expect(answers.written(plainClient, 1, [3, 4])).toBe(false);
   expect(answers.found(plainClient, 1, { origin: [3, 4], value: "v" }, undefined)).toBe(false);

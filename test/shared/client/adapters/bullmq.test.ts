@@ -1,5 +1,5 @@
 // The BullMQ backend, called directly. test/clients/bullmq.test.ts tests it through BullMQ.
-import { setImmediate as turn } from "node:timers/promises";
+import { setImmediate as nextIteration } from "node:timers/promises";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { Reservations } from "../../../../coordinator/core/transactions/reservations.ts";
 import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
@@ -113,7 +113,7 @@ test("a bulk add does not block the claims of its process", async () => {
     ended.push("added");
     return ids;
   });
-  await turn(); // all of them wait for their transactions now
+  await nextIteration(); // all of them wait for their transactions now
   await backend.moveToActive("token");
   ended.push("taken");
   expect(new Set(await adding).size).toBe(400);
@@ -201,7 +201,7 @@ test("a worker whose client was closed lets timers run between its attempts", as
   const closed = await cluster.connect();
   const worker = bullmqBackend(closed)("closed", {});
   await closed.close();
-  const first = await Promise.race([worker.moveToActive("token").catch(() => "failed"), turn("timer")]);
+  const first = await Promise.race([worker.moveToActive("token").catch(() => "failed"), nextIteration("timer")]);
   expect(first).toBe("timer");
   await worker.close();
 });
@@ -267,7 +267,7 @@ test("competing processes reserve their jobs, and claim each one once, also belo
   const claimer = async (backend: (typeof backends)[number]): Promise<void> => {
     while (claimed.length < 800) {
       const [, id] = await backend.moveToActive("token");
-      if (id === 0) await turn();
+      if (id === 0) await nextIteration();
       else claimed.push(id);
     }
   };

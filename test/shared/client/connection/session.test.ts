@@ -55,7 +55,7 @@ test("a storage node appears as a standby that names the leader", async () => {
   expect(session.hello).toMatchObject({ role: "standby", leader: "127.0.0.1:7401" });
 });
 
-test("the calls of one turn are sent in order in one batch, and a single call is sent as it is", async () => {
+test("the calls of one iteration are sent in order in one batch, and a single call is sent as it is", async () => {
   const { session, server } = await serverAndSession();
   const first = session.call({ op: "put", key: "a", value: "1" });
   await first;
@@ -68,7 +68,7 @@ test("the calls of one turn are sent in order in one batch, and a single call is
   expect(server.asked.map(({ message }) => message["key"])).toEqual(["a", "b", "a", "b"]);
 });
 
-test("if the calls of one turn do not fit into one line, they are sent in order in several", async () => {
+test("if the calls of one iteration do not fit into one line, they are sent in order in several", async () => {
   const { session, server } = await serverAndSession();
   const keys = Array.from({ length: LINE_OPS_MAX + 3 }, (_, n) => `k${n}`);
   await Promise.all(keys.map((key) => session.call({ op: "delete", key })));
@@ -229,7 +229,7 @@ test("the latest version of a session is that of a write, and never that of a re
   expect(seen).toEqual([[3, "3.0"], ...["5.9", "5.10", "5.10", "5.10"].map((latest) => [5, latest])]);
 });
 
-test("calls of one turn are sent in a few lines, none longer than the limit, and large ones alone", async () => {
+test("calls of one iteration are sent in a few lines, none longer than the limit, and large ones alone", async () => {
   const { session, server } = await serverAndSession();
   const lengthOf = (n: number): number => (n < 40 ? 15_000 : 60_000);
   await Promise.all(

@@ -5,7 +5,7 @@ import { KvError } from "../../../../shared/errors.ts";
 import { sleep } from "../../../../shared/process/timers.ts";
 import { soon } from "../../../support/polling.ts";
 
-test("work waits for its turn, but no longer than its caller would", async () => {
+test("work waits for capacity, but no longer than its caller would", async () => {
   const pacer = new Pacer(256);
   const started: string[] = [];
   let release = (): void => {};
@@ -18,20 +18,20 @@ test("work waits for its turn, but no longer than its caller would", async () =>
   expect(started).toEqual(["hasty", "patient"]);
 });
 
-/** One turn ends with `outcome` and the next one hangs. @returns the work behind both */
-function afterOneTurn(outcome: () => Promise<unknown>, waitMsMax: number) {
+/** One piece of work ends with `outcome` and the next one hangs. @returns the work behind both */
+function afterOneOutcome(outcome: () => Promise<unknown>, waitMsMax: number) {
   const pacer = new Pacer(256);
   let release = (): void => {};
   const released = new Promise<void>((resolve) => (release = resolve));
   const work = vi.fn<() => Promise<void>>(async () => {});
-  const turns = Promise.allSettled([
+  const admitted = Promise.allSettled([
     pacer.run(1_000, 600_000, outcome),
     pacer.run(1_000, 600_000, () => released),
     pacer.run(1, waitMsMax, work),
   ]);
   const finish = async (): Promise<void> => {
     release();
-    await turns;
+    await admitted;
   };
   return { work, [Symbol.asyncDispose]: finish };
 }
@@ -39,7 +39,7 @@ function afterOneTurn(outcome: () => Promise<unknown>, waitMsMax: number) {
 const unavailable = (): Promise<never> => Promise.reject(new KvError("NO_QUORUM", "one slot is down"));
 
 test("one unavailable stream does not start all that wait", async () => {
-  await using last = afterOneTurn(unavailable, 600_000);
+  await using last = afterOneOutcome(unavailable, 600_000);
   await sleep(1);
   expect(last.work).not.toHaveBeenCalled();
 });
@@ -50,8 +50,8 @@ test.each([
   ["a conflict", () => Promise.reject(new KvError("CONDITION_FAILED", "the head has changed")), 0],
   ["an outage", unavailable, 1],
   ["an interruption", async () => undefined, 1],
-])("work only starts out of turn if no turn is answered: %s", async (_name, outcome, starts) => {
-  await using last = afterOneTurn(outcome, 5);
+])("work only starts without capacity if no work is answered: %s", async (_name, outcome, starts) => {
+  await using last = afterOneOutcome(outcome, 5);
   await sleep(5);
   expect(last.work).toHaveBeenCalledTimes(starts);
   await soon(() => expect(last.work).toHaveBeenCalledOnce());

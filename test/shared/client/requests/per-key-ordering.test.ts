@@ -166,8 +166,8 @@ test("with random answers, no operation waits for ever, and writes are sent in o
       // Some of the operations in flight are answered in between.
       for (const settled of pending) if (random() < 0.3 && pending.delete(settled)) settled.leave("effect");
     }
-    for (let turns = 0; order.size > 0; turns++) {
-      expect(turns, `stuck, seed ${SEED} round ${round}`).toBeLessThan(100);
+    for (let iterations = 0; order.size > 0; iterations++) {
+      expect(iterations, `stuck, seed ${SEED} round ${round}`).toBeLessThan(100);
       for (const settled of pending) if (pending.delete(settled)) settled.leave("effect");
     }
     expect(sentWrites, `seed ${SEED} round ${round}`).toEqual(sentWrites.toSorted((a, b) => a - b));

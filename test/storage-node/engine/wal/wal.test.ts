@@ -8,7 +8,7 @@ import { DiskSpace } from "../../../../storage-node/engine/directory/disk-space.
 import { value, write } from "../../../contract/engine.ts";
 import { SimulatedFiles } from "../../../support/engine/files.ts";
 
-const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+const nextIteration = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 class Bench {
   readonly said: string[] = [];
@@ -64,7 +64,7 @@ class Bench {
   }
 
   async settle(): Promise<void> {
-    for (let turns = 0; turns < 5; turns++) await turn();
+    for (let iterations = 0; iterations < 5; iterations++) await nextIteration();
   }
 }
 
