@@ -17,7 +17,7 @@ import { nearest } from "./shell/complete.ts";
 import { exitStatusOf, messageOf, UsageError } from "./shell/failure.ts";
 import { failOnShortWrites, flushed, shownOn } from "./shell/io/output.ts";
 import { runOneShot, runShell } from "./shell/io/shell.ts";
-import { refusalStatus } from "../shared/process/command-line.ts";
+import { asTyped, refusalStatus } from "../shared/process/command-line.ts";
 import { tuneGarbageCollection } from "../shared/process/garbage-collection.ts";
 import { refuseOnWindows } from "../shared/process/windows.ts";
 import { heedNohup } from "../shared/process/signals.ts";
@@ -28,7 +28,7 @@ export async function main(argv: readonly string[]): Promise<void> {
   heedNohup();
   const { flags, words, warnings } = parseInvocation(argv);
   if (!flags.background && flags.partner === undefined)
-    for (const warning of warnings) process.stderr.write(`runtime: warning: ${warning}\n`);
+    for (const warning of warnings) process.stderr.write(asTyped(`runtime: warning: ${warning}\n`));
   let outputError: NodeJS.ErrnoException | undefined;
   process.stdout.on("error", (error) => (outputError = error));
   failOnShortWrites(process.stdout);
@@ -42,7 +42,7 @@ export async function main(argv: readonly string[]): Promise<void> {
   await flushed(process.stdout);
   // EPIPE only means that the reader has closed the pipe (`| head -1`).
   if (outputError !== undefined && outputError.code !== "EPIPE") {
-    process.stderr.write(`runtime: the output is incomplete: ${outputError.message}\n`);
+    process.stderr.write(asTyped(`runtime: the output is incomplete: ${outputError.message}\n`));
     status ||= 1;
   }
   await flushed(process.stderr);

@@ -17,7 +17,7 @@ import { AssertionError } from "../shared/assert.ts";
 import { checkBind, loadSecurity, type Security } from "../shared/net/security.ts";
 import { formatAddress } from "../shared/model/address.ts";
 import { advertisedAddress } from "../shared/net/sockets.ts";
-import { refusalStatus } from "../shared/process/command-line.ts";
+import { asTyped, refusalStatus } from "../shared/process/command-line.ts";
 import { tuneGarbageCollection } from "../shared/process/garbage-collection.ts";
 import { announce, openLog } from "../shared/process/log.ts";
 import { refuseOnWindows } from "../shared/process/windows.ts";
@@ -203,7 +203,7 @@ async function orRefuse<Result>(action: () => Promise<Result>): Promise<Result> 
     // An error of the system here concerns the data directory. `listen` explains problems with the
     // port itself.
     const advice = "syscall" in reason ? `. ${remedyFor(reason)}, or choose another one with --data-dir` : "";
-    process.stderr.write(`node_server: ${text}${advice}\n`);
+    process.stderr.write(asTyped(`node_server: ${text}${advice}\n`));
     return process.exit(refusalStatus(error));
   }
 }

@@ -21,6 +21,7 @@ import { KvError } from "../../shared/errors.ts";
 import type { Credentials } from "../../shared/net/auth.ts";
 import { EMBEDDED_NODE } from "../../shared/net/inside.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
+import { asTyped } from "../../shared/process/command-line.ts";
 import { lastLines, readableLine } from "../../shared/process/log.ts";
 import { isAppToken, resemblesAppToken } from "../../shared/model/applications.ts";
 import { isNodeId } from "../../shared/model/record.ts";
@@ -124,7 +125,7 @@ async function sessionAtHome(flags: Flags, identity: Identity): Promise<Session>
       : error;
   });
   const warning = hasWarned ? undefined : ignored(session);
-  if (warning) process.stderr.write(`runtime: warning: ${warning}\n`);
+  if (warning) process.stderr.write(asTyped(`runtime: warning: ${warning}\n`));
   hasWarned = true;
   return session;
 }

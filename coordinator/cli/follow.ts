@@ -9,6 +9,7 @@ import { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
 import { openSession } from "../../shared/client/connection/session.ts";
 import { isAppToken } from "../../shared/model/applications.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
+import { asTyped } from "../../shared/process/command-line.ts";
 import { announce, openLog } from "../../shared/process/log.ts";
 import { onStopSignal } from "../../shared/process/signals.ts";
 import { FOLLOW_KEY } from "../backup/checkpoint.ts";
@@ -108,7 +109,7 @@ export async function switchover(flags: Flags): Promise<number> {
     bar?.hide();
     const failure = describeFailure(error, { writes: true, repeatable: true });
     if (json) process.stdout.write(`${JSON.stringify(failure.json)}\n`);
-    else process.stderr.write(`${failure.line}\n`);
+    else process.stderr.write(asTyped(`${failure.line}\n`));
     return failure.status;
   }
 }

@@ -13,6 +13,7 @@ import { openSession } from "../../shared/client/connection/session.ts";
 import { KvError } from "../../shared/errors.ts";
 import { openHealthPort } from "../../shared/net/health-port.ts";
 import { checkBind } from "../../shared/net/security.ts";
+import { asTyped } from "../../shared/process/command-line.ts";
 import { announce, openLog } from "../../shared/process/log.ts";
 import { onStopSignal } from "../../shared/process/signals.ts";
 import { readClusterFile } from "../../shared/client/connection/cluster-file.ts";
@@ -195,7 +196,7 @@ async function listening(
       audit: (text) => log.info({ about: "audit" }, text),
       failed: (error) => {
         log.fatal(error, "the coordinator cannot continue");
-        process.stderr.write(`runtime: ${error.message}\n`);
+        process.stderr.write(asTyped(`runtime: ${error.message}\n`));
         process.exit(1);
       },
     });

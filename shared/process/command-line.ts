@@ -51,13 +51,17 @@ const IS_GLOBAL = import.meta.url.includes("/lib/node_modules/holdfast/");
 
 /**
  * Our texts name the programs as one starts them in a clone: `./runtime up`. In an installed
- * package that is `npx holdfast up`, and Windows needs `node runtime up`. Call this where such a
+ * package that is `npx holdfast up`, and Windows needs `node runtime up`. The client library
+ * cannot tell how it was installed, so its errors say `npx holdfast up`. Call this where such a
  * text is printed, but not for values of users.
  */
 export function asTyped(text: string): string {
-  if (!IS_PACKAGE) return IS_WINDOWS ? text.replaceAll(/\.\/(?=(?:runtime|node_server)\b)/g, "node ") : text;
+  const inClone = text.replaceAll(/\bnpx holdfast(?= )/g, "./runtime");
+  if (!IS_PACKAGE) return IS_WINDOWS ? inClone.replaceAll(/\.\/(?=(?:runtime|node_server)\b)/g, "node ") : inClone;
   const holdfast = IS_GLOBAL ? "holdfast" : "npx holdfast";
-  return text
+  return inClone
+    .replace(/^runtime(?=: )/, "holdfast")
+    .replace(/^node_server(?=: )/, "holdfast-node")
     .replaceAll(/(?:\.\/|(?<=^Usage: ))runtime\b/g, holdfast)
     .replaceAll(/(?:\.\/|(?<=^Usage: ))node_server\b/g, `${holdfast}-node`);
 }

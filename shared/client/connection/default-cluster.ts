@@ -82,7 +82,7 @@ export function checkOwner(
   if (directory === process.cwd())
     throw new KvError("NODE_UNREACHABLE", `the cluster of this directory is still starting, at ${address}`);
   const text = `there is no cluster in this directory, and the one at ${address} belongs to ${directory}`;
-  throw new KvError("BAD_REQUEST", `${text}; start your own with ./runtime up, or use that one with ${choice}`);
+  throw new KvError("BAD_REQUEST", `${text}; start your own with npx holdfast up, or use that one with ${choice}`);
 }
 
 /** The default addresses, and a check that they lead to the intended cluster. */

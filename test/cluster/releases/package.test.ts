@@ -1,6 +1,6 @@
 // What users get: the package as `npm pack` makes it, unpacked in a project of its own, where
 // nothing is built and nothing of the sources is.
-import { execFileSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import {
   existsSync,
   mkdirSync,
@@ -143,6 +143,14 @@ test("both commands run where there is nothing to build with, and say how to sta
   const about = (...words: string[]): string =>
     run(process.execPath, [path.join(installed, "runtime"), ...words], project);
   expect(about("help", "up")).toBe(about("up", "--help"));
+});
+
+test("errors name the commands of the package", () => {
+  const refusal = (file: string, ...words: string[]): string =>
+    spawnSync(process.execPath, [path.join(installed, file), ...words], { cwd: project, encoding: "utf8" }).stderr;
+  expect(refusal("runtime", "down", "now")).toMatch(/^holdfast: .*npx holdfast down --help/);
+  expect(refusal("node_server")).toMatch(/^holdfast-node: .*npx holdfast-node 5001/);
+  expect(refusal("node_server", "0", "--data-dir", "package.json")).toMatch(/^holdfast-node: /m);
 });
 
 test("an application connects, and tests itself against a cluster in its own process", () => {

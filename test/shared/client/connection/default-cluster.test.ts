@@ -44,7 +44,7 @@ test("a coordinator of another project is refused, and one of the machine is not
   const hello = { role: "leader" } as ClientHelloAnswer;
   expect(() => checkOwner(hello, "127.0.0.1:7401")).not.toThrow();
   expect(() => checkOwner({ ...hello, directory: "/srv/shop" }, "127.0.0.1:7401")).toThrow(
-    "belongs to /srv/shop; start your own with ./runtime up, or use that one with --connect 127.0.0.1:7401",
+    "belongs to /srv/shop; start your own with npx holdfast up, or use that one with --connect 127.0.0.1:7401",
   );
 });
 
