@@ -1,0 +1,146 @@
+// A reader's terminal: a folder in which the commands of the manual run as they are written.
+//
+// It has `./runtime` and `./node_server` as in a clone, and `holdfast`, `holdfast-node` and `npx` as
+// after an installation. Other tests run concurrently, so each port of the manual becomes a free one.
+import { execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import fs from "node:fs";
+import os from "node:os";
+import path from "node:path";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import { expect } from "vitest";
+import { freePort } from "../support/ports.ts";
+import { buildProgram } from "../support/processes/node-process.ts";
+import { type CodeBlock, codeBlocks } from "./markdown.ts";
+
+export const ROOT = fileURLToPath(new URL("../../", import.meta.url));
+
+/** Of nodes, of coordinators, of their HTTP, of the Redis port, and of a real Redis. */
+const PORTS = [5001, 5002, 5003, 5004, 5005, 7401, 7402, 8001, 8002, 8005, 6379, 6390];
+const PORT = new RegExp(String.raw`\b(?:${PORTS.join("|")})\b`, "g");
+/** After a prompt, or in a block without prompts. */
+const COMMAND = /(?<=^ *\$ ).*|^(?:holdfast|holdfast-node|redis-cli) .*/gm;
+
+/** Runs a command again if the cluster did not answer in time: this machine may be very busy. */
+const PATIENTLY = `for attempt in 1 2 3 4 5 6 7 8 9 10; do
+  status=0
+  "$NODE" "$ROOT/runtime" "$@" || status=$?
+  case $status in 3|4) sleep 1 ;; *) exit $status ;; esac
+done
+exit $status`;
+
+export interface Example extends CodeBlock {
+  /** `page:line` */
+  readonly at: string;
+}
+
+/** A command that keeps running, until it is disposed of. */
+export interface Running extends AsyncDisposable {
+  /** Its standard output so far. @throws Error with its standard error, if it has failed */
+  printed(): string;
+  stop(signal?: NodeJS.Signals): Promise<void>;
+}
+
+export function examplesOf(page: string): Example[] {
+  const text = fs.readFileSync(path.join(ROOT, page), "utf8");
+  return codeBlocks({ path: page, text }).map((block) => ({ ...block, at: `${page}:${block.line}` }));
+}
+
+export class Terminal implements AsyncDisposable {
+  readonly folder = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-docs-"));
+  readonly #ports = new Map<string, number>();
+  readonly #running: Running[] = [];
+
+  /** @param options `redis`: `up` also starts a Redis port. */
+  static async open({ redis = false } = {}): Promise<Terminal> {
+    buildProgram();
+    const terminal = new Terminal();
+    for (const port of PORTS) terminal.#ports.set(String(port), await freePort());
+    terminal.#install(redis);
+    return terminal;
+  }
+
+  #install(redis: boolean): void {
+    for (const name of ["bin", "node_modules"]) fs.mkdirSync(path.join(this.folder, name));
+    fs.symlinkSync(ROOT, path.join(this.folder, "node_modules/holdfast"));
+    for (const name of ["node_modules/@opentelemetry", "node_modules/bullmq"])
+      fs.symlinkSync(path.join(ROOT, name), path.join(this.folder, name));
+    // The defaults of `serve` are those of a standby beside `up`. Later options override them.
+    const cases = this.withOwnPorts(`case "$1" in
+  up) set -- "$@" --port 7401 --http 8001 ${redis ? "--redis 6379" : ""} ;;
+  serve) shift; exec "$NODE" "$ROOT/runtime" serve --port 7402 --http 8002 "$@" ;;
+  follow) exec "$NODE" "$ROOT/runtime" "$@" ;;
+esac`);
+    for (const name of ["runtime", "bin/holdfast"]) this.writeCommand(name, `${cases}\n${PATIENTLY}`);
+    for (const name of ["node_server", "bin/holdfast-node"])
+      this.writeCommand(name, 'exec "$NODE" "$ROOT/node_server" "$@"');
+    this.writeCommand("bin/npx", 'exec "$@"');
+  }
+
+  writeCommand(name: string, script: string): void {
+    fs.writeFileSync(path.join(this.folder, name), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+  }
+
+  withOwnPorts(text: string): string {
+    return text.replaceAll(PORT, (port) => String(this.#ports.get(port)));
+  }
+
+  /** The commands in all blocks of a page. It takes their number, so that a new one gets a test. */
+  commandsOf(page: string, count: number): string[] {
+    const blocks = examplesOf(page).map(({ text }) => this.withOwnPorts(text.replaceAll("\\\n", "")));
+    const commands = blocks.join("").match(COMMAND) ?? [];
+    expect(commands).toHaveLength(count);
+    return commands;
+  }
+
+  /** @returns everything that was printed. @throws Error with the same where the command failed */
+  async run(command: string, args: readonly string[]): Promise<string> {
+    try {
+      return (await promisify(execFile)(command, args, this.#options())).stdout;
+    } catch (error) {
+      const { message, stdout } = error as Error & { stdout: string };
+      throw new Error(message + stdout, { cause: error }); // the compiler reports on standard output
+    }
+  }
+
+  shell(script = "false"): Promise<string> {
+    return this.run("bash", ["-eo", "pipefail", "-c", script]);
+  }
+
+  start(command = "false"): Running {
+    const script = `exec ${command.replace(/ &$/, "")}`;
+    const child = spawn("bash", ["-c", script], { ...this.#options(), stdio: ["ignore", "pipe", "pipe"] });
+    const ended = once(child, "close");
+    let [printed, logged] = ["", ""];
+    child.stdout.setEncoding("utf8").on("data", (text: string) => (printed += text));
+    child.stderr.setEncoding("utf8").on("data", (text: string) => (logged += text));
+    const running: Running = {
+      printed() {
+        if (child.exitCode) throw new Error(`${command} has failed: ${logged}`);
+        return printed;
+      },
+      async stop(signal) {
+        child.kill(signal);
+        await ended;
+      },
+      [Symbol.asyncDispose]: () => running.stop(),
+    };
+    this.#running.push(running);
+    return running;
+  }
+
+  /** Ends all that runs here, and deletes the folder. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    await Promise.all(this.#running.map((running) => running.stop("SIGKILL")));
+    if (fs.existsSync(path.join(this.folder, "data/up"))) await this.shell("holdfast down");
+    fs.rmSync(this.folder, { recursive: true, force: true });
+  }
+
+  #options(): { readonly cwd: string; readonly env: NodeJS.ProcessEnv } {
+    const { folder } = this;
+    const PATH = `${folder}/bin:${process.env["PATH"]}`;
+    const env = { ...process.env, PATH, ROOT, NODE: process.execPath, HOME: folder, HOLDFAST_SKIP_BUILD: "1" };
+    return { cwd: folder, env };
+  }
+}
