@@ -42,6 +42,7 @@ const SECONDS: Readonly<Record<string, number>> = {
   "test/cluster/failover/standby.test.ts": 40,
   "test/storage-node/engine/engine.test.ts": 39,
   "test/simulation/steps.test.ts": 39,
+  "test/docs/procedures.test.ts": 38,
   "test/cluster/client.test.ts": 37,
   "test/shared/process/directory-lock.test.ts": 35,
   "test/coordinator/http/admin.test.ts": 20,
@@ -70,6 +71,7 @@ const SECONDS: Readonly<Record<string, number>> = {
   "test/deploy/alerts.test.ts": 21,
   "test/coordinator/redis/differential.test.ts": 20,
   "test/cluster/bootstrap.test.ts": 20,
+  "test/docs/first-steps.test.ts": 20,
 };
 /** The files that are far slower in `npm run test:long`. */
 const LONG_SECONDS: Readonly<Record<string, number>> = {
@@ -78,6 +80,7 @@ const LONG_SECONDS: Readonly<Record<string, number>> = {
   "test/compatibility/compatibility.test.ts": 400,
   "test/cluster/up.test.ts": 380,
   "test/cluster/memory/budgets.test.ts": 300,
+  "test/docs/first-steps.test.ts": 300,
   "test/coordinator/embedded/expiry-backlog.test.ts": 280,
   "test/clients/bullmq-kills.test.ts": 270,
   "test/cluster/disk/healing.test.ts": 180,

@@ -1,0 +1,95 @@
+// A new user's way through the README, docs/install.md and docs/grow.md, with the commands of the pages.
+//
+// Only the long tests run npm, because it downloads and builds. They install the last commit.
+import { execFile } from "node:child_process";
+import fs from "node:fs";
+import path from "node:path";
+import { promisify } from "node:util";
+import { expect, test } from "vitest";
+import { ownVersion } from "../../shared/process/command-line.ts";
+import { longTest } from "../support/long.ts";
+import { useUsualPorts } from "../support/processes/usual-ports.ts";
+import { examplesOf, ROOT, Terminal } from "./terminal.ts";
+
+const APP = examplesOf("README.md").find(({ language }) => language === "ts")?.text ?? "";
+const ORDER = "{ user: 'eve', item: 'tea' }\n";
+
+useUsualPorts();
+
+function runApp(terminal: Terminal, program: string): Promise<string> {
+  fs.writeFileSync(path.join(terminal.folder, "app.mjs"), program);
+  return terminal.shell('"$NODE" app.mjs');
+}
+
+/** The README's program, changed as the diff of docs/grow.md says. */
+function withConnect(): string {
+  const diff = examplesOf("docs/grow.md").find(({ text }) => text.startsWith("- "))?.text ?? "";
+  const [removed, added] = [diff.match(/(?<=^- ).*/gm) ?? [], diff.match(/(?<=^\+ ).*/gm) ?? []];
+  const program = removed.reduce((text, line, index) => text.replace(line, added[index] ?? ""), APP);
+  expect(program).not.toContain("open");
+  return program;
+}
+
+test("the README's program grows into a cluster, and goes back to open", async () => {
+  await using terminal = await Terminal.open();
+  const [, , up, read] = terminal.commandsOf("README.md", 4);
+  const [grow, , ...back] = terminal.commandsOf("docs/grow.md", 6);
+  expect(up).toBe(grow);
+  expect(await runApp(terminal, APP)).toBe(ORDER);
+
+  expect(await terminal.shell(`${grow} 2>&1`)).toContain("The store is now a cluster, with 3 copies on 3 nodes.");
+  expect(await terminal.shell(read)).toContain('1 {"user":"eve","item":"tea"}');
+  await expect.poll(() => terminal.shell("npx holdfast status --json")).toMatch(/"standbys":\[[^\]]/);
+  expect(await runApp(terminal, withConnect())).toBe(ORDER);
+
+  await terminal.shell(back.join("\n"));
+  expect(await runApp(terminal, APP.replace("console.log(value)", "console.log(await mails.count())"))).toBe("3\n");
+});
+
+longTest("a store in another directory grows where it is", async () => {
+  await using terminal = await Terminal.open();
+  const [read] = terminal.commandsOf("README.md", 4).slice(-1);
+  const [, grow = ""] = terminal.commandsOf("docs/grow.md", 6);
+  await runApp(terminal, APP.replace("./data", "./shop"));
+  await terminal.shell(grow.replace("/var/lib/shop", `${terminal.folder}/shop`));
+  expect(fs.lstatSync(path.join(terminal.folder, "data/up")).isSymbolicLink()).toBe(true);
+  expect(await terminal.shell(read)).toContain('"eve"');
+});
+
+test("the pages install the file that npm pack makes", () => {
+  const blocks = ["README.md", "docs/install.md", "docs/tutorial.md"].flatMap(examplesOf);
+  const files = blocks.flatMap(({ text }) => text.match(/[\w.-]+\.tgz/g) ?? []);
+  expect(new Set(files)).toEqual(new Set([`holdfast-${ownVersion()}.tgz`]));
+});
+
+/** Clones the repository, and runs commands in it with the real npm and the user's own settings. */
+async function inClone({ folder }: Terminal, commands: readonly (string | undefined)[]): Promise<string> {
+  const script = ["rm -r node_modules", `git clone -q "${ROOT}" holdfast`, "cd holdfast", ...commands].join("\n");
+  const env = { ...process.env, HOLDFAST_SKIP_BUILD: "", npm_config_prefix: path.join(folder, "global") };
+  return (await promisify(execFile)("bash", ["-ec", script], { cwd: folder, env })).stdout;
+}
+
+const IN_APPLICATION = "mkdir ../shop; cd ../shop; npm init -y";
+
+longTest("the README installs the package, and its program runs", async () => {
+  await using terminal = await Terminal.open();
+  const [pack, install] = terminal.commandsOf("README.md", 4);
+  fs.writeFileSync(path.join(terminal.folder, "app.mjs"), APP);
+  expect(await inClone(terminal, [pack, install, "mv ../app.mjs .", "node app.mjs"])).toContain(ORDER);
+});
+
+longTest("install.md installs the package in an application, and globally", async () => {
+  await using terminal = await Terminal.open();
+  const [pack, install, version, global] = terminal.commandsOf("docs/install.md", 5);
+  const commands = [pack, IN_APPLICATION, install, version, global, "../global/bin/holdfast-node --help"];
+  const printed = await inClone(terminal, commands);
+  expect(printed.split("\n")).toContain(ownVersion());
+  expect(printed).toContain("Usage: holdfast-node ");
+});
+
+longTest("install.md installs the package from a git URL", async () => {
+  await using terminal = await Terminal.open();
+  const [, , version, , fromGit = ""] = terminal.commandsOf("docs/install.md", 5);
+  const printed = await inClone(terminal, [IN_APPLICATION, fromGit.replace("/path/to", terminal.folder), version]);
+  expect(printed.split("\n")).toContain(ownVersion());
+});

@@ -1,0 +1,177 @@
+// Follows the operators' pages: it takes their commands from the page, and does what the text
+// between them says. Each cluster is started by hand, so that the test can kill its processes.
+//
+// All processes are of today's version. ../cluster/releases/upgrade.test.ts mixes versions.
+import fs from "node:fs";
+import path from "node:path";
+import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { open } from "../../coordinator/embedded/embedded.ts";
+import type { StatusAnswer } from "../../shared/protocol/client-messages.ts";
+import { Authority } from "../support/certificates.ts";
+import { longTest } from "../support/long.ts";
+import { PATIENT } from "../support/patient.ts";
+import { soon, until } from "../support/polling.ts";
+import { closeEtcd, EtcdProcess, hasEtcd } from "../support/processes/etcd-process.ts";
+import { type Running, Terminal } from "./terminal.ts";
+
+/** Starts a node or a coordinator, and waits until it listens. */
+async function startServer(terminal: Terminal, command = "false"): Promise<Running> {
+  const server = terminal.start(command);
+  await until(command, () => server.printed().includes("listening"));
+  return server;
+}
+
+function failureCommands(terminal: Terminal): Readonly<Record<string, string | undefined>> {
+  const [replace, verify, verifyFolder, salvage, compact, recover, giveUpB, giveUpC, acceptOldData] =
+    terminal.commandsOf("docs/failures.md", 9);
+  return { replace, verify, verifyFolder, salvage, compact, recover, giveUpB, giveUpC, acceptOldData };
+}
+
+// Each test continues with the cluster that the one before has left.
+describe("one cluster", () => {
+  let terminal: Terminal;
+  const servers = new Map<string, Running>();
+  const start = async (name: string, command?: string): Promise<void> =>
+    void servers.set(name, await startServer(terminal, command));
+  const stop = async (name: string, signal?: NodeJS.Signals): Promise<void> => await servers.get(name)?.stop(signal);
+  const startLeader = (): Promise<void> =>
+    start("leader", terminal.withOwnPorts("holdfast serve --port 7401 --http 8001"));
+  const status = async (): Promise<StatusAnswer> =>
+    JSON.parse(await terminal.shell("holdfast status --json")) as StatusAnswer;
+  const expectApple = async (): Promise<void> => expect(await terminal.shell("holdfast get apple")).toContain("123");
+
+  /** Waits until these are the nodes, each is a voter, and all copies are in place. */
+  async function expectNodes(...ids: string[]): Promise<void> {
+    await soon(async () => {
+      const { nodes, voters, operations, underReplicatedSlots } = await status();
+      expect(nodes.map(({ id, state }) => `${id} ${state}`).toSorted()).toEqual(ids.map((id) => `${id} up`));
+      expect(voters.map(({ id }) => id).toSorted()).toEqual(ids);
+      expect(operations.filter(({ phase }) => phase !== "done")).toEqual([]);
+      if (ids.length > 1) expect(underReplicatedSlots).toBe(0);
+    });
+  }
+
+  beforeAll(async () => void (terminal = await Terminal.open()));
+  afterAll(() => terminal[Symbol.asyncDispose]());
+
+  test("zones.md: three nodes join, each in its zone", async () => {
+    const [a, b, c] = terminal.commandsOf("docs/zones.md", 3);
+    await startLeader();
+    await start("A", a);
+    await expectNodes("A");
+    await Promise.all([start("B", b), start("C", c)]);
+    await expectNodes("A", "B", "C");
+    const zones = (await status()).nodes.map(({ id, zone }) => `${id} ${zone}`);
+    expect(zones.toSorted()).toEqual(["A eu-1a", "B eu-1b", "C eu-1c"]);
+    await terminal.shell("holdfast put apple 123");
+  });
+
+  test("upgrades.md: the leader hands over, a node starts empty, and the keys go through an export", async () => {
+    const [nodes, showStatus, stepdown, emptyNode, save, load] = terminal.commandsOf("docs/upgrades.md", 6);
+    expect(await terminal.shell(nodes)).toMatch(/^A .*\bup\b/m);
+    const standby = "holdfast serve --join 127.0.0.1:7401 --cluster-file standby/cluster.json";
+    await start("standby", terminal.withOwnPorts(standby));
+    await expect.poll(() => terminal.shell(showStatus)).toContain(terminal.withOwnPorts(":7402"));
+    await terminal.shell(stepdown);
+    await expect.poll(async () => JSON.stringify((await status()).standbys)).toContain(terminal.withOwnPorts(":7401"));
+    await stop("standby"); // it leads now, and hands back
+
+    await stop("C");
+    await start("C", `${emptyNode} --zone eu-1c`);
+    await expect.poll(() => terminal.shell("holdfast get apple all")).toContain("123");
+    await expectNodes("A", "B", "C");
+
+    await terminal.shell(`${save}\nholdfast del apple\n${load}`);
+    await expectApple();
+  });
+
+  longTest("old-releases.md: the keys move to another cluster, and collections are converted", async () => {
+    const [save = "", load = "", list, convert] = terminal.commandsOf("docs/old-releases.md", 4);
+    await terminal.shell(`${save}\nholdfast del apple\n${load}`.replaceAll(/(?:old|new)-host/g, "127.0.0.1"));
+    await expectApple();
+
+    const base64 = btoa(`\u0001list ${JSON.stringify(["x".repeat(9_000)])}`);
+    const entries = ["queues:default", "~db1:views"].map((key) => ({ key, value: { base64 } }));
+    fs.writeFileSync(path.join(terminal.folder, "damaged.json"), JSON.stringify(entries));
+    await terminal.shell("holdfast import damaged.json");
+    expect(await terminal.shell(list)).toContain("2 candidates");
+    expect((await terminal.shell(convert)).match(/^Converted to a collection/gm)).toHaveLength(2);
+  });
+
+  test("failures.md: an empty node replaces a dead one", async () => {
+    const { replace, verify } = failureCommands(terminal);
+    await stop("B", "SIGKILL");
+    await start("B", `${replace} --zone eu-1b`);
+    await expect.poll(() => terminal.shell("holdfast get apple all")).toContain("123");
+    await expectNodes("A", "B", "C");
+    expect(await terminal.shell(verify)).toContain("intact");
+  });
+
+  test("failures.md: the last node recovers, and gives up the lost copies", async () => {
+    const { recover, giveUpB, giveUpC } = failureCommands(terminal);
+    const { cluster } = await status();
+    await stop("leader");
+    await Promise.all([stop("B", "SIGKILL"), stop("C", "SIGKILL")]);
+    await soon(() => terminal.shell(`printf 'gone\\n${cluster}\\n' | ${recover}`));
+    await startLeader();
+    await Promise.all([terminal.shell(giveUpB), terminal.shell(giveUpC)]);
+    await expectNodes("A");
+    await expectApple();
+  });
+
+  test("failures.md: the cluster goes back to an old copy", async () => {
+    const { acceptOldData } = failureCommands(terminal);
+    const directory = terminal.withOwnPorts("data/node-5001");
+    await stop("A");
+    await terminal.shell(`cp -a ${directory} snapshot`);
+    await start("A", terminal.withOwnPorts("holdfast-node 5001"));
+    await terminal.shell("holdfast put apple 456");
+    await stop("A");
+    await terminal.shell(`rm -r ${directory}; mv snapshot ${directory}`);
+    await start("A", acceptOldData);
+    await soon(expectApple);
+  });
+});
+
+test("failures.md: a closed store is verified, salvaged and compacted", async () => {
+  await using terminal = await Terminal.open();
+  const { verifyFolder, salvage, compact } = failureCommands(terminal);
+  const directory = path.join(terminal.folder, "data");
+  {
+    await using kv = await open(directory, PATIENT);
+    await kv.put("apple", "123");
+  }
+  expect(await terminal.shell(verifyFolder)).toContain("intact");
+  await terminal.shell(`${salvage}\n${compact}`);
+  await using kv = await open(directory, PATIENT);
+  expect((await kv.get("apple"))?.text()).toBe("123");
+});
+
+describe.skipIf(!hasEtcd)("etcd.md", () => {
+  afterEach(() => closeEtcd());
+
+  /** @param options What the node and the commands need to reach the coordinator. */
+  async function expectCluster(terminal: Terminal, etcd: EtcdProcess, serve = "", options = ""): Promise<void> {
+    await startServer(terminal, serve.replace(/db1\.example[^/]+/, etcd.endpoints.join()));
+    await startServer(terminal, terminal.withOwnPorts(`holdfast-node 5001 --join 127.0.0.1:7402 ${options}`));
+    await soon(() => terminal.shell(`holdfast put apple 123 ${options}`));
+    expect(await terminal.shell(`holdfast status ${options}`)).toMatch(/etcd.*\/orders/);
+  }
+
+  test("a coordinator keeps the cluster state in etcd", async () => {
+    await using terminal = await Terminal.open();
+    const [plain] = terminal.commandsOf("docs/etcd.md", 2);
+    await expectCluster(terminal, await EtcdProcess.start(1), plain);
+  });
+
+  test("also with TLS and a user", async () => {
+    await using terminal = await Terminal.open();
+    using authority = new Authority();
+    const [, secure = ""] = terminal.commandsOf("docs/etcd.md", 2);
+    const etcd = await EtcdProcess.start(1, authority.issue());
+    await etcd.addUser({ name: "holdfast", password: "secret" }, "orders");
+    const { ca, cert, key } = authority.issue(undefined, "/O=holdfast"); // without a common name
+    await terminal.shell(`cp ${ca} ca.pem; cp ${cert} me.pem; cp ${key} me.key; echo secret > password`);
+    await expectCluster(terminal, etcd, secure, secure.slice(secure.indexOf("--tls-ca")));
+  });
+});
