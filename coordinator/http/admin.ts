@@ -131,14 +131,15 @@ function changeRoutes(backend: Backend): Route[] {
       answers: { 200: { description: "slots, keys and bytes for each node", json: "Plan" } },
       refusals: [400, 404, 409, 415, 503],
       handle: async (request) =>
-        fieldsOf(await backend.call<"plan">({ op: "plan", change: changeOf(request.body as ChangeBody) })),
+        fieldsOf(await backend.for(request).call<"plan">({ op: "plan", change: changeOf(request.body as ChangeBody) })),
     },
   ];
 }
 
 function operationRoutes(backend: Backend): Route[] {
-  const find = async (id: string): Promise<OperationStatus> => {
-    const { operations } = await backend.call<"ops">({ op: "ops" });
+  const find = async (request: FastifyRequest): Promise<OperationStatus> => {
+    const id = idOf(request);
+    const { operations } = await backend.for(request).call<"ops">({ op: "ops" });
     const found = operations.find(({ operation }) => operation === id);
     if (!found)
       throw new KvError(
@@ -161,7 +162,7 @@ function operationRoutes(backend: Backend): Route[] {
       summary: "Progress of an operation",
       answers: { 200: { description: "the operation", json: "Operation" } },
       refusals: [404, 503],
-      handle: async (request) => await find(idOf(request)),
+      handle: async (request) => await find(request),
     },
     {
       method: "DELETE",
@@ -172,7 +173,7 @@ function operationRoutes(backend: Backend): Route[] {
       refusals: [404, 503],
       handle: async (request, reply) => {
         await backend.for(request).call<"cancel">({ op: "cancel", operation: idOf(request) });
-        return accepted(reply, `${OPERATIONS}/${idOf(request)}`, await find(idOf(request)));
+        return accepted(reply, `${OPERATIONS}/${idOf(request)}`, await find(request));
       },
     },
   ];
@@ -224,6 +225,7 @@ function repairRoutes(backend: Backend): Route[] {
       name: "repair",
       summary: "Run anti-entropy repair now, on all replicas or on one node's",
       query: REPAIR_QUERY,
+      isProxied: true,
       answers: begunAs("Repair"),
       refusals: [400, 404, 429, 503],
       handle: async (request, reply) => {
@@ -240,6 +242,7 @@ function repairRoutes(backend: Backend): Route[] {
       path: REPAIR,
       name: "getRepair",
       summary: "Progress of the latest repair that was started with POST",
+      isProxied: true,
       answers: { 200: { description: "the repair", json: "Repair" } },
       refusals: [404, 503],
       handle: async () => {

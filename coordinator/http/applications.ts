@@ -57,7 +57,7 @@ export function applicationRoutes(backend: Backend): Route[] {
       summary: "The applications, with their tokens' names, their size and their traffic",
       answers: { 200: { description: "sorted by name", json: "Apps" } },
       refusals: [503],
-      handle: async () => await appRows(backend),
+      handle: async (request) => await appRows(backend.for(request)),
     },
     {
       method: "GET",
@@ -68,7 +68,7 @@ export function applicationRoutes(backend: Backend): Route[] {
       refusals: [400, 404, 503],
       handle: async (request) => {
         const app = appIn(request);
-        return appNamed((await appRows(backend)).apps, app);
+        return appNamed((await appRows(backend.for(request))).apps, app);
       },
     },
     ...tokenRoutes(backend),

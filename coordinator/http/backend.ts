@@ -2,8 +2,9 @@
 // REST and TCP clients get the same rules and outcomes (C8, C11).
 //
 // Each call is a separate client. The operations of a batch share one client, which keeps their
-// order per key. This layer neither retries nor forwards.
+// order per key. This layer does not retry.
 
+import type { IncomingMessage } from "node:http";
 import { errorOf } from "../../shared/client/connection/wire.ts";
 import { KvError } from "../../shared/errors.ts";
 import { hiddenPrefix } from "../../shared/model/applications.ts";
@@ -16,7 +17,7 @@ import type { AnswerTo, CoordinatorMessage } from "../../shared/protocol/client-
 import { HiddenPrefix } from "../../shared/protocol/hidden-prefix.ts";
 import type { DataName } from "../../shared/protocol/operations.ts";
 import type { LocalClient } from "../server/client-connections.ts";
-import { callerOf, type Sent, tokenOf } from "./callers.ts";
+import { callerOf, isFromConsole, type Sent, tokenOf } from "./callers.ts";
 
 export type DataMessage = Extract<CoordinatorMessage, { op: DataName }>;
 
@@ -49,7 +50,10 @@ export interface Backend {
     message: CoordinatorMessage & { readonly op: "repair" | "watch" },
     onLine: (line: RawAnswer | KvError) => void,
   ): Following;
-  /** Acts with the token of a request. An application does not see its prefix. */
+  /**
+   * Acts with the token of a request, and at the leader if that is forwarded. An application does
+   * not see its prefix.
+   */
   for(request: Sent): Backend;
 }
 
@@ -82,6 +86,13 @@ interface LocalOptions {
   readonly token?: string;
 }
 
+const REDIRECTED = new WeakMap<IncomingMessage, OpenLocal>();
+
+/** From now on, `Backend.for` sends the messages of this request there. */
+export function redirectBackend({ raw }: Sent, open: OpenLocal): void {
+  REDIRECTED.set(raw, open);
+}
+
 export function localBackend(open: OpenLocal, options: LocalOptions = {}): Backend {
   const { hidden = NOTHING_HIDDEN, budget = new MemoryBudget(), token = "" } = options;
   const backend: Backend = {
@@ -90,11 +101,13 @@ export function localBackend(open: OpenLocal, options: LocalOptions = {}): Backe
       new Reservation(budget, token).during((reservation) => batch(new Caller(open, hidden), messages, reservation)),
     follow: (message, onLine) => follow(open, hidden.request(message), (line) => onLine(shown(hidden, message, line))),
     for: (request) => {
+      const target = REDIRECTED.get(request.raw) ?? open;
+      const chosen = isFromConsole(request) ? withoutMetrics(target) : target;
       const { identity, grant } = callerOf(request) ?? {};
-      if (identity === undefined) return backend;
+      if (identity === undefined) return chosen === open ? backend : localBackend(chosen, options);
       const caller = { peer: peerOf(request.raw.socket), identity };
       const own = { hidden: new HiddenPrefix(hiddenPrefix(grant)), budget, token: tokenOf(request) };
-      return localBackend((answered) => open(answered, caller), own);
+      return localBackend((answered) => chosen(answered, caller), own);
     },
   };
   return backend;
@@ -133,8 +146,8 @@ function withoutRedirect(result: RawAnswer | KvError): RawAnswer | KvError {
   return new KvError("NO_LEADER", "the leader changed before this operation ran; send it again");
 }
 
-/** Wraps `open` so that its operations are excluded from the metrics. */
-export function withoutMetrics(open: OpenLocal): OpenLocal {
+/** The requests of the console must not change the metrics that it shows. */
+function withoutMetrics(open: OpenLocal): OpenLocal {
   return (answered, caller) => {
     const client = open(answered, caller);
     return { ...client, send: (message) => client.send({ ...message, uncounted: true }) };

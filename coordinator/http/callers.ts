@@ -1,4 +1,5 @@
-// Who has sent a request: an operator, or an application with one of its tokens.
+// Who has sent a request: an operator, or an application with one of its tokens. And whether it
+// comes from a web page, or through another coordinator.
 //
 // A route is closed to applications unless it has `forApps`. Such a route reaches the coordinator
 // only through `backend.for(request)`, whose messages get the same check as those of the TCP port.
@@ -15,6 +16,10 @@ export interface Sent {
 
 /** Revoking must end a stream within two seconds. */
 const RECHECK_MS = 500;
+
+/** Set by the console and by coordinators. Another origin needs a CORS preflight to send it. */
+const RELAY_HEADER = "x-holdfast-relay";
+export const FROM_COORDINATOR = { [RELAY_HEADER]: "coordinator" } as const;
 
 const CALLERS = new WeakMap<IncomingMessage, HttpCaller>();
 
@@ -43,9 +48,25 @@ export function isReadOnly(request: Sent): boolean {
   return callerOf(request)?.isReadOnly === true;
 }
 
+/** Whether a web page has sent it: the console, or an application's page through a proxy. */
+export function wantsForwarding({ raw: { headers } }: Sent): boolean {
+  const sender = headers[RELAY_HEADER];
+  return sender === "page" || (sender === undefined && headers["sec-fetch-site"] === "same-origin");
+}
+
+/** A standby of the previous release sends `application` for clients other than the console. */
+export function isFromCoordinator({ raw: { headers } }: Sent): boolean {
+  return headers[RELAY_HEADER] === "coordinator" || headers[RELAY_HEADER] === "application";
+}
+
+/** Directly, or through another coordinator. */
+export function isFromConsole({ raw: { headers } }: Sent): boolean {
+  return headers[RELAY_HEADER] === "page" || headers[RELAY_HEADER] === "coordinator";
+}
+
 /**
  * Cuts off a response that is still being sent when its token is revoked. This also covers streams
- * that a standby relays, and clients that have stopped reading.
+ * that a standby forwards, and clients that have stopped reading.
  */
 export function endWhenRevoked(response: ServerResponse, recheck: () => Grant | KvError): void {
   const timer = setInterval(() => {

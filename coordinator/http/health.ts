@@ -20,10 +20,6 @@ export interface Check {
   readonly detail: string;
 }
 
-export const LIVE_PATH = "/livez";
-/** In its answer: this machine's time in ms since 1970, for the deadlines of relayed writes. */
-export const CLOCK_HEADER = "x-holdfast-clock";
-
 const CODES: Readonly<Record<Check["name"], ErrorCode>> = {
   certificate: "NODE_UNREACHABLE", // what clients get
   role: "NO_CLUSTER",
@@ -42,14 +38,11 @@ export function healthRoutes(backend: Backend, tlsFiles: TlsFiles | undefined): 
   return [
     {
       method: "GET",
-      path: LIVE_PATH,
+      path: "/livez",
       name: "livez",
       summary: "Liveness: whether this process responds",
       answers: { 200: { description: "alive", json: "Health" } },
-      handle: async (_request, reply) => {
-        void reply.header(CLOCK_HEADER, String(wallClockMs()));
-        return { status: "ok" };
-      },
+      handle: async () => ({ status: "ok" }),
     },
     {
       method: "GET",

@@ -26,19 +26,20 @@ import { setTimeout } from "../../shared/process/timers.ts";
 import { adminRoutes } from "./admin.ts";
 import { kvErrorOf, PROBLEM_TYPE, problemOf } from "./answers.ts";
 import { applicationRoutes } from "./applications.ts";
-import { type Backend, localBackend, type OpenLocal, withoutMetrics } from "./backend.ts";
+import { localBackend, type OpenLocal } from "./backend.ts";
 import { endWhenRevoked, rememberCaller } from "./callers.ts";
 import { HttpMemory } from "./client-memory.ts";
+import { LibraryClients } from "./clients.ts";
 import { HttpConnections } from "./connections.ts";
 import { limitPipelining } from "./pipelining.ts";
 import { consoleRoutes } from "./console/page.ts";
-import { isFromPage, leaderOf } from "./console/relay.ts";
 import { ConsoleStreams } from "./console/stream.ts";
 import { docsRoutes } from "./docs.ts";
-import { Forwarder, withRetriedBatches } from "./forward.ts";
+import { Forwarder, withForwardedBatches } from "./forward.ts";
 import { healthRoutes } from "./health.ts";
 import { keyAsOnePart, keyRoutes, validatorCompiler } from "./keys.ts";
 import { type ProcessMetrics, metricsRoute } from "./prometheus.ts";
+import { leaderHttpOf } from "./proxy.ts";
 import { type PlainOptions, type PlainRoute, plainRequests } from "./plain.ts";
 import {
   isForApps,
@@ -50,7 +51,6 @@ import {
   takeJson,
   unroutable,
 } from "./routes.ts";
-import { StreamClients } from "./streams/clients.ts";
 import { streamRoutes } from "./streams/routes.ts";
 import { usageRoutes } from "./usage.ts";
 import { EVENT_TYPE, tryAgainEvents, watchRoute } from "./watch.ts";
@@ -175,10 +175,11 @@ function build(
   if (tls && app.server instanceof SecureServer) withCurrentTls(app.server, tls);
   const streams = new ConsoleStreams(localBackend(options.open), options.processMetrics);
   app.addHook("preClose", async () => streams.close());
-  const forLeader = leaderRoutes(options);
-  const keys = forLeader(keyRoutesOf(options, budget));
-  const clients = new StreamClients(options.open);
+  const clients = new LibraryClients(options.open, options.security ?? NO_SECURITY);
   app.addHook("onClose", () => clients.close());
+  const forLeader = leaderRoutes(options, clients);
+  const backend = localBackend(options.open, { budget });
+  const keys = forLeader(keyRoutes(options.forwards ? withForwardedBatches(backend) : backend, valueBytesMax));
   const data = [...keys, ...forLeader(streamRoutes(clients, budget, timeouts))];
   const routes = [...data, ...otherRoutes(options, streams, data, forLeader)];
   const check = headerCheck(routes, authenticatorFor(options));
@@ -227,8 +228,12 @@ function authenticatorFor({ host, advertise, security, rejected: log, grantOf }:
 /** Prepares routes that only the leader can answer. */
 type ForLeader = <Kind extends Route | PlainRoute>(routes: Kind[]) => Kind[];
 
-function leaderRoutes({ forwards = false, open, security = NO_SECURITY }: HttpOptions): ForLeader {
-  const forwarder = new Forwarder(localBackend(open), security.credentials, forwards);
+function leaderRoutes(
+  { forwards = false, open, security, valueBytesMax }: HttpOptions,
+  clients: LibraryClients,
+): ForLeader {
+  const tls = security?.credentials.tls;
+  const forwarder = new Forwarder({ backend: localBackend(open), clients, isUp: forwards, tls, valueBytesMax });
   return (routes) => routes.map((route) => forwarder.route(route));
 }
 
@@ -253,17 +258,6 @@ function otherRoutes(
   const served = [...aboutCluster, ...aboutProcess];
   const forConsole = forLeader(consoleRoutes(backend, streams, processMetrics));
   return [...served, ...docsRoutes([...data, ...served], version), ...forConsole];
-}
-
-/** Console pages get separate handlers for these routes, which are excluded from the metrics. */
-function keyRoutesOf({ open, valueBytesMax, forwards = false }: HttpOptions, budget: MemoryBudget): PlainRoute[] {
-  const backendOf = (local: OpenLocal): Backend =>
-    forwards ? withRetriedBatches(localBackend(local, { budget })) : localBackend(local, { budget });
-  const forPages = keyRoutes(backendOf(withoutMetrics(open)), valueBytesMax);
-  return keyRoutes(backendOf(open), valueBytesMax).map((route, index) => ({
-    ...route,
-    handle: (request, reply) => (isFromPage(request) ? (forPages[index] ?? route) : route).handle(request, reply),
-  }));
 }
 
 /** Checks every request before its body is read. */
@@ -351,7 +345,7 @@ function refusal(options: HttpOptions): PlainOptions["refuse"] {
     const error = kvErrorOf(thrown, options.valueBytesMax);
     if (error.code === "INTERNAL")
       options.report(withoutAppTokens(`request ${request.id}: ${request.method} ${request.url}`), thrown);
-    const leaderHttp = options.forwards === true ? undefined : leaderOf(error)?.http;
+    const leaderHttp = options.forwards === true ? undefined : leaderHttpOf(error);
     const safe = request.method === "GET" || request.method === "HEAD";
     const { status, headers, body } = problemOf(error, { safe, requestId: request.id });
     void reply.headers(commonHeaders(request.id));

@@ -10,7 +10,6 @@ import type { FastifyRequest } from "fastify";
 import { LARGE_REQUEST_BYTES } from "../../shared/net/backpressure.ts";
 import type { HttpCaller } from "../../shared/net/http-auth.ts";
 import { rememberCaller } from "./callers.ts";
-import { wantsRelay } from "./console/relay.ts";
 import { jsonOf, percentDecoded, type Route } from "./routes.ts";
 import type { Schema } from "./schemas.ts";
 
@@ -91,8 +90,7 @@ export function plainRequests(options: PlainOptions): RequestListener {
     const { method = "", url = "", headers, socket } = raw;
     const route = routes.get(method);
     const key = keyIn(url);
-    if (!route || key === undefined || !hasPlainBody(raw, bodyBytesMax) || wantsRelay(raw))
-      return others(raw, response);
+    if (!route || key === undefined || !hasPlainBody(raw, bodyBytesMax)) return others(raw, response);
     const params = { "*": key };
     const request = {
       id: idOf(raw),

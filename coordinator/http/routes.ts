@@ -51,6 +51,8 @@ export interface Route {
    * Whether applications may use it, through `backend.for` (callers.ts). Default: only operators.
    */
   readonly forApps?: true;
+  /** Whether it needs the leader's process, so that a standby asks its HTTP port (proxy.ts). */
+  readonly isProxied?: true;
   /** For a GET: the name of its HEAD in OpenAPI, if that is worth mentioning. Every GET has one. */
   readonly head?: string;
   readonly handle: (request: FastifyRequest, reply: FastifyReply) => Promise<unknown>;

@@ -182,7 +182,7 @@ function mentionsAppToken(authorization: string | undefined): boolean {
   return resemblesAppToken(authorization) || resemblesAppToken(decoded);
 }
 
-function tokenIn(authorization: string | undefined): string | undefined {
+export function tokenIn(authorization: string | undefined): string | undefined {
   if (authorization === undefined) return undefined;
   const [, scheme = "", value = ""] = /^(\w+) +(\S+) *$/.exec(authorization) ?? [];
   if (scheme.toLowerCase() === "bearer") return value;

@@ -132,8 +132,9 @@ async function http(
   target: string,
   headers: Readonly<Record<string, string>>,
   body?: string,
+  port = leaderHttp,
 ): Promise<Got> {
-  const options = { host: "127.0.0.1", port: leaderHttp, method, path: target, headers, ...tls, agent: false as const };
+  const options = { host: "127.0.0.1", port, method, path: target, headers, ...tls, agent: false as const };
   const answer = await new Promise<IncomingMessage>((resolve, reject) => {
     httpsRequest(options, resolve).on("error", reject).end(body);
   });
@@ -167,6 +168,15 @@ describe("with a token and a certificate", () => {
     expect(await kv.count({ prefix: "apple~" })).toEqual({ count: 0 });
     await expect(kv.put("apple", "blue")).rejects.toMatchObject({ code: "FORBIDDEN", outcome: "failed" });
     await kv.close();
+  });
+
+  test("a standby forwards the requests of a page, over TLS and with the page's token", async () => {
+    const forwarded = (token: string, method: string, target: string, body?: string) =>
+      http(method, target, { authorization: `Bearer ${token}`, "sec-fetch-site": "same-origin" }, body, standbyHttp);
+    expect((await forwarded(NEXT, "PUT", "/keys/plum", "blue")).status).toBe(200);
+    expect((await forwarded(READER, "GET", "/keys/plum")).body).toContain("blue");
+    expect((await forwarded(READER, "GET", "/admin/status")).status).toBe(200);
+    expect((await forwarded(READER, "GET", "/admin/repair")).body).toContain("NO_SUCH_OPERATION");
   });
 
   test("a standby redirects HTTP clients to the leader's https address", async () => {

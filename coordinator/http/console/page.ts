@@ -64,6 +64,7 @@ export function consoleRoutes(backend: Backend, streams: ConsoleStreams, { start
       path: "/console/nodes",
       name: "startNode",
       summary: "Start another storage node on this machine",
+      isProxied: true,
       answers: { 200: { description: "it runs, and joins the cluster" } },
       refusals: [400, 503],
       handle: async () => {

@@ -2,33 +2,37 @@
 // coordinator while it leads, and are otherwise relayed from the leader. Without a leader, they
 // give the reason. When the source changes, the full state is sent again.
 
-import type { IncomingMessage, ServerResponse } from "node:http";
+import type { ServerResponse } from "node:http";
 import type { FastifyReply, FastifyRequest } from "fastify";
 import { KvError } from "../../../shared/errors.ts";
+import type { Credentials } from "../../../shared/net/auth.ts";
 import { sleep } from "../../../shared/process/timers.ts";
 import type { Backend } from "../backend.ts";
+import { isFromCoordinator } from "../callers.ts";
 import type { ProcessMetrics } from "../prometheus.ts";
+import { askLeader, leaderHttpOf } from "../proxy.ts";
 import { beginEvents } from "../watch.ts";
 import { Feed, frameText } from "./feed.ts";
-import { type LeaderAddresses, leaderOf, HttpRelay, wasRelayed } from "./relay.ts";
 
 export const STREAM_PATH = "/console/events";
 const STREAMS_MAX = 64;
 /** Pause before the next search for a leader. */
 const RETRY_MS = 250;
+/** The leader sends its state every second, unless it has stalled. */
+const SILENT_MS = 3_000;
 /** A page that is this far behind is disconnected, and reconnects. */
 const OUTPUT_BYTES_MAX = 8 * 1024 * 1024;
 
 export class ConsoleStreams {
   readonly #backend: Backend;
   readonly #feed: Feed;
-  readonly #relay: HttpRelay;
+  readonly #credentials: Credentials;
   #open = 0;
   #closed = false;
 
   constructor(backend: Backend, processMetrics: ProcessMetrics) {
     this.#backend = backend;
-    this.#relay = new HttpRelay(backend, processMetrics.credentials);
+    this.#credentials = processMetrics.credentials;
     this.#feed = new Feed(backend, processMetrics);
   }
 
@@ -42,9 +46,9 @@ export class ConsoleStreams {
     const output = beginEvents(reply);
     this.#open++;
     output.once("close", () => this.#open--);
-    const relayed = wasRelayed(request);
+    const relayed = isFromCoordinator(request);
     if (!relayed) output.write("retry: 500\n\n");
-    await this.#follow(output, relayed);
+    await this.#follow(reply, relayed);
     output.end();
   }
 
@@ -54,7 +58,8 @@ export class ConsoleStreams {
     this.#feed.close();
   }
 
-  async #follow(output: ServerResponse, relayed: boolean): Promise<void> {
+  async #follow(reply: FastifyReply, relayed: boolean): Promise<void> {
+    const output = reply.raw;
     while (this.#isOpen(output)) {
       try {
         await this.#backend.call<"ops">({ op: "ops" });
@@ -62,7 +67,7 @@ export class ConsoleStreams {
         if (relayed) return; // the relaying coordinator finds the leader itself
       } catch (error) {
         if (relayed) return;
-        await this.#elsewhere(output, error);
+        await this.#elsewhere(reply, error);
       }
       if (this.#isOpen(output)) await sleep(RETRY_MS);
     }
@@ -86,12 +91,16 @@ export class ConsoleStreams {
   }
 
   /** While another coordinator leads, or none. Never rejects. */
-  async #elsewhere(output: ServerResponse, error: unknown): Promise<void> {
-    const leader = leaderOf(error);
+  async #elsewhere(reply: FastifyReply, error: unknown): Promise<void> {
+    const output = reply.raw;
+    const leader = leaderHttpOf(error);
     if (leader === undefined) return this.#standing(output, error);
     let shown = false;
     try {
-      for await (const chunk of await this.#upstream(leader, output)) {
+      const upstream = await askLeader(leader, reply, { tls: this.#credentials.tls, silentMs: SILENT_MS });
+      if (upstream.statusCode !== 200)
+        upstream.destroy(new KvError("NO_LEADER", `the leader at ${leader} answered ${upstream.statusCode}`));
+      for await (const chunk of upstream) {
         shown = true;
         send(output, chunk as Buffer);
       }
@@ -103,15 +112,6 @@ export class ConsoleStreams {
     }
     // The other coordinator does not lead either.
     if (!shown) this.#standing(output, error);
-  }
-
-  /** The stream of the leader. Ends when the page is closed, or the leader replaced. @throws KvError */
-  async #upstream(leader: LeaderAddresses, output: ServerResponse): Promise<IncomingMessage> {
-    const upstream = await this.#relay.stream(leader, STREAM_PATH);
-    const gone = (): void => void upstream.destroy();
-    output.once("close", gone);
-    upstream.once("close", () => output.off("close", gone));
-    return upstream;
   }
 
   #standing(output: ServerResponse, error: unknown): void {

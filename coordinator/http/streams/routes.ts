@@ -6,23 +6,23 @@
 import type { FastifyReply, FastifyRequest } from "fastify";
 import { toJson } from "../../../shared/client/json.ts";
 import { KvError } from "../../../shared/errors.ts";
-import { DEADLINE_MS_DEFAULT, HTTP_STREAM_READERS_MAX } from "../../../shared/limits.ts";
+import { HTTP_STREAM_READERS_MAX } from "../../../shared/limits.ts";
 import { type MemoryBudget, Reservation } from "../../../shared/net/memory-budget.ts";
 import { parsedBytes } from "../../../shared/net/parsed-bytes.ts";
 import { clearTimeout, setTimeout } from "../../../shared/process/timers.ts";
 import { tokenOf } from "../callers.ts";
+import type { LibraryClients, StreamLease } from "../clients.ts";
 import { refuseCondition } from "../keys.ts";
 import type { Route } from "../routes.ts";
 import { MESSAGE_BODY, STREAM_ADD_QUERY, STREAM_READ_QUERY } from "../schemas.ts";
 import { EVENT_TYPE, EVENTS_ANSWER } from "../watch.ts";
-import type { Lease, StreamClients } from "./clients.ts";
 import { type EventOptions, sendEvents, type Start } from "./send-events.ts";
 
-export function streamRoutes(clients: StreamClients, budget: MemoryBudget, options: EventOptions): Route[] {
+export function streamRoutes(clients: LibraryClients, budget: MemoryBudget, options: EventOptions): Route[] {
   return [addRoute(clients, budget), readRoute(clients, options)];
 }
 
-function addRoute(clients: StreamClients, budget: MemoryBudget): Route {
+function addRoute(clients: LibraryClients, budget: MemoryBudget): Route {
   return {
     method: "POST",
     path: "/streams/{name}",
@@ -37,11 +37,11 @@ function addRoute(clients: StreamClients, budget: MemoryBudget): Route {
       const { body, headers, query } = request;
       const name = nameOf(request);
       refuseCondition(headers);
-      toJson(name, body); // a standby would forward 1e999 as null
+      toJson(name, body); // so that a standby refuses 1e999, too
       return await new Reservation(budget, tokenOf(request)).during(async (reservation) => {
         reservation.add(parsedBytes(body));
-        const lease = await clients.lease(request);
-        return await add(lease, name, body, query as AddQuery).finally(lease.release);
+        const lease = await clients.forStreams(request, (query as AddQuery).timeoutMs);
+        return await add(lease, name, body, query as AddQuery).finally(() => lease.ending.abort());
       });
     },
   };
@@ -55,13 +55,16 @@ interface AddQuery {
 /**
  * `timeoutMs` is the deadline of the whole call. The library applies it to each of its requests.
  */
-async function add({ kv, deposed }: Lease, name: string, message: unknown, query: AddQuery): Promise<object> {
-  const { ttlMs, timeoutMs = DEADLINE_MS_DEFAULT } = query;
-  const ending = new AbortController();
+async function add(
+  { kv, ending, ...lease }: StreamLease,
+  name: string,
+  message: unknown,
+  query: AddQuery,
+): Promise<object> {
+  const { ttlMs, timeoutMs = lease.timeoutMs } = query;
   const { signal } = ending;
   const late = (): void => ending.abort(new KvError("NO_QUORUM", `nothing was added within ${timeoutMs} ms`));
   const timer = setTimeout(late, timeoutMs);
-  void deposed.then((error) => ending.abort(error));
   try {
     return await kv.stream(name, { ttlMs }).add(message, { timeoutMs, signal });
   } catch (error) {
@@ -73,7 +76,7 @@ async function add({ kv, deposed }: Lease, name: string, message: unknown, query
   }
 }
 
-function readRoute(clients: StreamClients, options: EventOptions): Route {
+function readRoute(clients: LibraryClients, options: EventOptions): Route {
   let readers = 0;
   const admit = ({ raw }: FastifyReply): void => {
     if (readers >= HTTP_STREAM_READERS_MAX) {
@@ -96,12 +99,12 @@ function readRoute(clients: StreamClients, options: EventOptions): Route {
     handle: async (request, reply) => {
       const start = startOf(request);
       if (request.method === "HEAD") return reply.type(EVENT_TYPE).send();
-      const lease = await clients.lease(request);
+      const lease = await clients.forStreams(request);
       try {
         admit(reply);
         return await sendEvents(lease, nameOf(request), start, reply, options).finally(() => readers--);
       } finally {
-        lease.release();
+        lease.ending.abort();
       }
     },
   };

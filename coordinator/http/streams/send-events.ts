@@ -20,8 +20,8 @@ import { TimeSlice } from "../../../shared/process/time-slice.ts";
 import { clearInterval, clearTimeout, nextIteration, setInterval, setTimeout } from "../../../shared/process/timers.ts";
 import { problemOf } from "../answers.ts";
 import { countWithOutput } from "../client-memory.ts";
+import type { StreamLease } from "../clients.ts";
 import { beginEvents, positionEvent, RETRY_MS } from "../watch.ts";
-import type { Lease } from "./clients.ts";
 import { asJsonPage, type JsonMessage } from "./json-pages.ts";
 
 /** A reader itself would wait for an unavailable cluster for ever. */
@@ -46,19 +46,16 @@ export interface EventOptions {
  * @throws KvError only before it has begun
  */
 export async function sendEvents(
-  { kv, deposed }: Lease,
+  { kv, ending }: StreamLease,
   name: string,
   { after, last, isResumed = false }: Start,
   reply: FastifyReply,
   { commentMs }: EventOptions,
 ): Promise<FastifyReply> {
+  ending.signal.throwIfAborted();
   const reader = Stream.readThrough(kv.stream<JsonMessage>(name), { after, last }, asJsonPage);
-  const ending = new AbortController();
-  const end = (reason?: KvError): void => {
-    ending.abort(reason ?? new KvError("CANCELLED", "the response has ended"));
-    reader.close();
-  };
-  void deposed.then(end);
+  const end = (reason?: KvError): void => ending.abort(reason ?? new KvError("CANCELLED", "the response has ended"));
+  ending.signal.addEventListener("abort", () => reader.close());
   reply.raw.once("close", () => end());
   let comments: NodeJS.Timeout | undefined;
   try {

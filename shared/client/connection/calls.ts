@@ -203,7 +203,9 @@ export class Calls {
     const row = this.#compact ? call.row() : undefined;
     if (row !== undefined) return builder.add(`${id},${row}`, time);
     const json = `{"id":${id}${time.time}${call.json()}`;
-    return builder.add(json, isBatchable(op) && json.length < LARGE_BYTES_MIN ? "objects" : "alone");
+    // The leader reads `uncounted` from a line, and not from the operations of a batch.
+    const canShare = isBatchable(op) && json.length < LARGE_BYTES_MIN && !(call.message && "uncounted" in call.message);
+    return builder.add(json, canShare ? "objects" : "alone");
   }
 
   #timeoutField({ deadlineAtMs }: Call, nowMs: number): { readonly time: string } {

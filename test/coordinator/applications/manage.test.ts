@@ -180,6 +180,22 @@ describe("REST", () => {
     expect((await team.ask(READER, { method: "POST", target: "/apps/blog/tokens" })).status).toBe(403);
   });
 
+  test("a standby forwards each request with its caller's token", async () => {
+    const reader = await tokenFrom("token add blog forwarded --read-only");
+    const ask = (token: string, method: string, path: string, body?: object) =>
+      team.ask(token, { method, target: `${path}?timeoutMs=60000`, body }, team.standby);
+    expect((await ask(team.tokens.blog, "PUT", "/keys/via", { value: "blog" })).json).toMatchObject({ key: "via" });
+    expect((await ask(ADMIN, "PUT", "/keys/via", { value: "admin" })).status).toBe(200);
+    expect((await ask(reader, "GET", "/keys/via")).json).toMatchObject({ value: "blog" });
+    expect((await ask(READER, "GET", "/keys/via")).json).toMatchObject({ value: "admin" });
+    expect((await ask(reader, "GET", "/keys/none")).json).toMatchObject({ detail: 'no value under "none"' });
+    expect((await ask(reader, "PUT", "/keys/via", { value: "1" })).status).toBe(403);
+    expect((await ask(reader, "POST", "/streams/via", {})).status).toBe(403);
+    expect((await run("clients")).output).toContain("blog/forwarded");
+    await run("token revoke blog forwarded");
+    expect((await ask(reader, "GET", "/keys/via")).status).toBe(401);
+  });
+
   test("revoking ends open streams, also those that a standby forwards", async () => {
     const token = await tokenFrom("token add blog stream");
     await soon(async () => expect((await team.ask(token, { target: "/docs" }, team.standby)).status).toBe(200));

@@ -94,18 +94,14 @@ test("two coordinators that both believe that the other one leads do not forward
   });
   const [one, two] = [await serveFake(pointing), await serveFake(pointing)];
   other = two.server.address;
-  const call = await fetch(`http://${one.server.address}/keys/a`, {
-    headers: { "x-holdfast-relay": "page" },
-    redirect: "manual",
-  });
-  expect(call.status).toBe(307);
+  for (const sender of ["coordinator", "application"])
+    expect((await one.get("/keys/a", { "x-holdfast-relay": sender })).status).toBe(307);
   expect(await frame(one, "standing")).toMatchObject({ role: "standby" });
 });
 
 test("a standby forwards requests of the page to the leader, and redirects other clients", async () => {
   const cluster = await RestCluster.start(1);
-  const leaderHttp = cluster.api.server.address;
-  const standby = await serveFake(always({ ...NOT_LEADER, leaderHttp }));
+  const standby = await cluster.startStandby();
   const put = (headers: Record<string, string>): Promise<Response> =>
     fetch(`http://${standby.server.address}/keys/a%2Fb`, {
       method: "PUT",
@@ -125,6 +121,10 @@ test("a standby forwards requests of the page to the leader, and redirects other
   expect(await frame(standby, "ring")).toMatchObject({ members: [{ id: "A" }] });
   const state = { role: "leader", nodes: [{ id: "A" }], keys: 1 }; // nodes report their keys from time to time
   await expect.poll(() => frame(standby, "state")).toMatchObject(state);
+
+  const operations = ["a/b", "c"].map((key) => ({ op: "get", key }));
+  const batch = await standby.ask("POST", "/batch", { headers: { "x-holdfast-relay": "page" }, body: { operations } });
+  expect(batch.json).toMatchObject({ results: [{ value: "ä" }, { code: "NOT_FOUND" }] });
 
   // The metrics leave out requests of the console, because it shows the latency of applications.
   expect(cluster.coordinator.series()).toMatchObject([

@@ -1,18 +1,17 @@
 // The HTTP port of `./runtime up` while another coordinator leads. The oracle is the leader's own
 // port: a client cannot tell the two apart.
 import { once } from "node:events";
-import { createServer, request as httpRequest, type ServerResponse } from "node:http";
-import { setTimeout as sleep } from "node:timers/promises";
+import { request as httpRequest } from "node:http";
+import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import type { OpenLocal, RawAnswer } from "../../../coordinator/http/backend.ts";
-import { startHttp } from "../../../coordinator/http/http-server.ts";
+import { parseAddress } from "../../../shared/model/address.ts";
 import { VALUE_BYTES_MAX_CEILING, VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
-import { TokenSet } from "../../../shared/net/auth.ts";
-import { freePort } from "../../support/ports.ts";
+import { REVISION } from "../../../shared/protocol/version.ts";
 import { LONG, longTest } from "../../support/long.ts";
-import { onAbort } from "../../../shared/client/requests/abort.ts";
-import { always, type Api, closeAll, noProcessMetrics, RestCluster, type RequestParts, serveFake } from "./rest.ts";
+import { soon, until } from "../../support/polling.ts";
+import { always, type Api, closeAll, RestCluster, type RequestParts, serveFake } from "./rest.ts";
 
 const NO_LEADER = { status: "error", code: "NO_LEADER", message: "another coordinator is taking over" };
 const WRITTEN = { status: "ok", version: "2.1" };
@@ -33,25 +32,70 @@ function forwarding(answerTo: (message: RawAnswer) => object | undefined, option
   return serveFake(open, { forwards: true, ...options });
 }
 
-/** A leader that misbehaves. `requests` has the methods of what it has received. */
-async function brokenLeader(behave: (response: ServerResponse) => unknown) {
-  const requests: unknown[] = [];
-  const server = createServer((request, response) => {
-    requests.push(request.method);
-    request.resume().once("end", () => behave(response));
-  });
-  const port = await freePort();
-  await once(server.listen(port, "127.0.0.1"), "listening");
-  onTestFinished(() => server.close().closeAllConnections());
-  return { address: `127.0.0.1:${port}`, requests };
+/** A coordinator of `up` that takes an address for the leader, once a test has set one. */
+function standbyOf(known: { leader?: string; searches?: number }, options = {}) {
+  return forwarding(({ op }) => {
+    if (op !== "hello") return NO_LEADER;
+    known.searches = (known.searches ?? 0) + 1;
+    return { status: "ok", revision: REVISION, role: "standby", cluster: null, epoch: 0, leader: known.leader };
+  }, options);
 }
 
+/** A link to the leader, whose connections a test can disturb. */
+async function faultyLink() {
+  const pairs: { near: Socket; far: Socket }[] = [];
+  let lost: string | undefined;
+  const lose = (near: Socket): void => {
+    lost = undefined;
+    near.destroy();
+  };
+  const server = createServer((near) => {
+    const far = connect(parseAddress(cluster.coordinator.address));
+    for (const socket of [near, far]) socket.on("error", () => {});
+    far.on("data", (chunk: Buffer) => lost !== undefined && chunk.includes(lost) && lose(near));
+    near.pipe(far).pipe(near);
+    pairs.push({ near, far });
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  onTestFinished(() => {
+    server.close();
+    for (const { near, far } of pairs) for (const socket of [near, far]) socket.destroy();
+  });
+  return {
+    leader: `127.0.0.1:${(server.address() as AddressInfo).port}`,
+    /** @returns a function that delivers them, and waits until the leader has read them */
+    holdRequests: () => {
+      const held = pairs.map(({ near, far }) => {
+        const chunks: Buffer[] = [];
+        near
+          .unpipe(far)
+          .on("data", (chunk: Buffer) => chunks.push(chunk))
+          .resume();
+        return { far, chunks };
+      });
+      const open = () => held.filter(({ far }) => !far.closed);
+      return () =>
+        Promise.all(
+          open().map(
+            ({ far, chunks }) => new Promise((closed) => far.end(Buffer.concat(chunks)).resume().once("close", closed)),
+          ),
+        );
+    },
+    holdAnswers: () => pairs.forEach(({ far }) => far.unpipe().pause()),
+    /** Breaks the connection in place of delivering the next answer that has this text. */
+    loseAnswer: (text: string) => void (lost = text),
+    connections: () => pairs.filter(({ near }) => !near.destroyed).length,
+  };
+}
+
+let cluster: RestCluster;
 let leader: Api;
 let standby: Api;
 
 beforeAll(async () => {
-  leader = (await RestCluster.start(1)).api;
-  standby = await forwarding(() => ledBy(leader.server.address));
+  cluster = await RestCluster.start(1);
+  leader = cluster.api;
+  standby = await cluster.startStandby({ forwards: true });
 });
 afterAll(closeAll);
 
@@ -76,7 +120,13 @@ const CALLS = fc.oneof(
   call("POST", "/batch", { body: fc.constant({ operations: [{ op: "get", key: "absent" }] }) }),
   call("POST", "/atomic", { body: fc.constant({ checks: [{ key: "absent", version: "1.1" }] }) }),
   call("GET", "/admin/ring"),
-  call("POST", "/admin/stepdown"),
+  call("POST", "/admin/plan", { body: fc.constant({ change: "removenode", id: "Z" }) }),
+  call("GET", "/admin/operations/99"),
+  call("GET", "/apps/absent"),
+  call("HEAD", "/admin/repair"),
+  call("POST", "/admin/repair?node=Z"),
+  call("POST", "/streams/KEY", { body: fc.record({ text }) }),
+  call("GET", "/watch?since=yesterday"),
 );
 
 /** An answer without what differs from call to call. */
@@ -113,33 +163,49 @@ test("events are forwarded as they come", async () => {
   expect(events).toContain('data: {"key":"news","value":"today"');
 });
 
-test("the leader gets the client's token", async () => {
-  const [admin, reader] = ["admin-token-0123456789", "read-token-0123456789"];
-  const tokens = new TokenSet({ admin: [admin], read: [reader] });
-  const security = { credentials: { token: admin }, tokens, insecure: false };
-  const serve = async (answer: object) => {
-    const basics = { host: "127.0.0.1", port: 0, valueBytesMax: 100, version: "0", report: () => {} };
-    const parts = { open: always(answer), processMetrics: noProcessMetrics() };
-    const started = await startHttp({ ...basics, ...parts, security, forwards: true });
-    onTestFinished(() => started.close());
-    return started;
-  };
-  const server = await serve(ledBy((await serve(WRITTEN)).address));
-  const statusWith = async (token: string) => {
-    const headers = { authorization: `Bearer ${token}` };
-    return (await fetch(`${server.url}/keys/a`, { method: "PUT", body: "1", headers })).status;
-  };
-  expect([await statusWith(admin), await statusWith(reader), await statusWith("wrong")]).toEqual([200, 403, 401]);
+test("a batch keeps the order of its operations on a key", async () => {
+  const operations = Array.from({ length: 200 }, () => ({ op: "increment", key: "ordered" }));
+  const { json } = await standby.ask("POST", "/batch?timeoutMs=60000", { body: { operations } });
+  expect(json).toMatchObject({ results: operations.map((_, index) => ({ value: String(index + 1) })) });
 });
 
-test("a request waits through a failover, whatever the other coordinator says meanwhile", async () => {
-  const former = await forwarding(() => NO_LEADER);
-  const redirecting = await serveFake(always(ledBy(former.server.address)));
-  const dead = `127.0.0.1:${await freePort()}`;
-  const steps = [dead, former.server.address, redirecting.server.address, undefined].map(ledBy);
-  const answers = [...steps, NO_LEADER, WRITTEN];
-  const api = await forwarding(() => answers.shift());
-  expect((await api.put("/keys/a?timeoutMs=60000", "1")).json).toEqual({ key: "a", version: "2.1" });
+test("both ports show the latest repair", async () => {
+  expect(await cluster.follow(await standby.ask("POST", "/admin/repair"))).toMatchObject({ phase: "done" });
+  expect((await standby.get("/admin/repair")).json).toEqual((await leader.get("/admin/repair")).json);
+});
+
+test("a change of the topology is answered when it has begun", async () => {
+  const body = { id: "B", address: await cluster.startNode() };
+  const answer = await standby.ask("POST", "/admin/nodes", { body });
+  expect(answer.status).toBe(202);
+  expect(await cluster.follow(answer)).toMatchObject({ phase: "done" });
+});
+
+test("without tokens, all callers share a connection, which is closed when it is idle, and at the end", async () => {
+  const link = await faultyLink();
+  const api = await standbyOf(link);
+  for (const token of ["a", "b", "c"])
+    await api.put("/keys/shared?timeoutMs=60000", "1", { authorization: `Bearer ${token}` });
+  expect(link.connections()).toBe(1);
+  await soon(() => expect(link.connections()).toBe(0));
+  expect((await api.get("/keys/shared?timeoutMs=60000")).status).toBe(200);
+  await api.server.close();
+  await soon(() => expect(link.connections()).toBe(0));
+});
+
+test.each([
+  ["PUT", "/keys/a", { value: "1" }],
+  ["POST", "/batch", { operations: [{ op: "put", key: "a", value: "1" }] }],
+  ["POST", "/streams/a", {}],
+  ["GET", "/usage", undefined],
+])("%s %s waits for a leader, and says after its timeoutMs why there is none", async (method, path, body) => {
+  const known: Parameters<typeof standbyOf>[0] = {};
+  const api = await standbyOf(known);
+  const ask = (timeoutMs: number) => api.ask(method, `${path}?timeoutMs=${timeoutMs}`, body && { body });
+  const waiting = ask(60_000);
+  expect((await ask(100)).json).toMatchObject({ code: "NO_LEADER", outcome: "failed", detail: NO_LEADER.message });
+  known.leader = cluster.coordinator.address;
+  expect((await waiting).status).toBe(200);
 });
 
 test.each([
@@ -153,15 +219,6 @@ test.each([
   expect([answer.status, answer.headers.get("location")]).toEqual([307, leader.server.url + path]);
 });
 
-test("a batch waits for a leader, too, and without one a request fails after its timeoutMs", async () => {
-  const answers = [NO_LEADER, WRITTEN];
-  const api = await forwarding(() => answers.shift());
-  const body = { operations: [{ op: "put", key: "a", value: "1" }] };
-  expect((await api.ask("POST", "/batch", { body })).json).toEqual({ results: [WRITTEN] });
-  const { json } = await api.put("/keys/a?timeoutMs=100", "1");
-  expect(json).toMatchObject({ status: 503, code: "NO_LEADER", outcome: "failed" });
-});
-
 test.each([true, false])("a batch that ran in part is not repeated (forwards: %s)", async (forwards) => {
   const api = await forwarding(({ key }) => (key === "ran" ? WRITTEN : ledBy(leader.server.address)), { forwards });
   const operations = ["ran", "refused"].map((key) => ({ op: "increment", key }));
@@ -169,83 +226,69 @@ test.each([true, false])("a batch that ran in part is not repeated (forwards: %s
   expect(json).toMatchObject({ results: [WRITTEN, { code: "NO_LEADER", outcome: "failed" }] });
 });
 
+test("C8: a write whose answer is lost is retried, and applied once", async () => {
+  const link = await faultyLink();
+  const api = await standbyOf(link);
+  const increment = async () => (await api.ask("POST", "/keys/once/increment?timeoutMs=60000")).json;
+  await increment();
+  link.loseAnswer('"value":"2"');
+  expect(await increment()).toMatchObject({ value: "2" });
+  expect((await leader.get("/keys/once")).json).toMatchObject({ value: "2" });
+});
+
+test("a change that has no operation id is sent once, and is unknown if its answer is lost", async () => {
+  const link = await faultyLink();
+  link.loseAnswer("holdfast-app-");
+  await leader.ask("POST", "/apps", { body: { app: "lost" } });
+  const { json } = await (await standbyOf(link)).ask("POST", "/apps/lost/tokens");
+  expect(json).toMatchObject({ status: 504, outcome: "unknown" });
+  expect((await leader.get("/apps/lost")).json["tokens"]).toHaveLength(2);
+});
+
+test("C15: a write that arrives after its timeoutMs is refused", async () => {
+  const link = await faultyLink();
+  const api = await standbyOf(link);
+  // On a busy machine, the time can end before the write is sent.
+  const deliver = await until("a write that is held back", async () => {
+    await api.put("/keys/late?timeoutMs=60000", "first");
+    const held = link.holdRequests();
+    return (await api.put("/keys/late?timeoutMs=300", "old")).status === 504 && held;
+  });
+  await leader.put("/keys/late", "new");
+  await deliver();
+  expect((await leader.get("/keys/late")).json).toMatchObject({ value: "new" });
+});
+
+test("events end if the leader stalls", async () => {
+  const link = await faultyLink();
+  const answer = await fetch(`${(await standbyOf(link)).server.url}/watch?since=now`);
+  link.holdAnswers();
+  expect(await answer.text()).toContain("retry: 500");
+});
+
 test.each([
-  ["before its answer", (response: ServerResponse) => response.destroy()],
-  ["in the middle of its answer", (response: ServerResponse) => response.write("{", () => response.destroy())],
-])("if the leader dies %s, a write is unknown and was sent once, and a read is repeated", async (_when, die) => {
-  const dying = await brokenLeader(die);
-  const answers = [ledBy(dying.address), ledBy(dying.address), { ...WRITTEN, value: "1" }];
-  const api = await forwarding(() => answers.shift());
-  const { json } = await api.ask("POST", "/keys/a/increment");
-  expect(json).toMatchObject({ status: 504, code: "LOST", outcome: "unknown" });
-  expect((await api.get("/keys/a?timeoutMs=60000")).json).toMatchObject({ value: "1" });
-  expect(dying.requests).toEqual(["POST", "GET"]);
-});
-
-test("when a stalled leader is replaced, a write is unknown, and events end", async () => {
-  const silent = await brokenLeader(() => {});
-  const streaming = await brokenLeader((response) =>
-    response.writeHead(200, { "content-type": "text/event-stream" }).write(":\n\n"),
-  );
-  const api = await forwarding(({ op }) =>
-    op === "hello" ? { status: "ok", leader: "h:2" } : ledBy((op === "watch" ? streaming : silent).address),
-  );
-  const [write, events] = await Promise.all([api.put("/keys/a", "1"), api.get("/watch")]);
-  expect(write.json).toMatchObject({ outcome: "unknown", detail: expect.stringContaining("has taken over") });
-  expect(events.text).toBe(":\n\n");
-});
-
-test("a request whose client has given up is not sent to the next leader", async () => {
-  let attempts = 0;
-  const api = await forwarding(() => (attempts++, NO_LEADER));
-  const request = httpRequest(`${api.server.url}/keys/a?timeoutMs=60000`, { method: "PUT" });
-  request.on("error", () => {}).end("1");
-  await expect.poll(() => attempts).toBeGreaterThan(1);
+  ["PUT", "/keys/abandoned"],
+  ["POST", "/streams/abandoned"],
+])("%s %s is not sent to the next leader if its client has given up", async (method, path) => {
+  const known: Parameters<typeof standbyOf>[0] = {};
+  const api = await standbyOf(known);
+  const headers = { "content-type": "application/json" };
+  const request = httpRequest(`${api.server.url}${path}?timeoutMs=60000`, { method, headers });
+  request.on("error", () => {}).end('{"value":"1"}');
+  await soon(() => expect(known.searches).toBeGreaterThan(0));
   request.destroy();
-  const attemptsInAWhile = async () => {
-    const before = attempts;
-    await sleep(200);
-    return attempts - before;
-  };
-  await expect.poll(attemptsInAWhile, { timeout: 30_000 }).toBe(0);
+  await api.get("/keys/other?timeoutMs=200");
+  known.leader = cluster.coordinator.address;
+  expect((await api.ask("POST", "/streams/other?timeoutMs=60000", { body: {} })).status).toBe(200);
+  expect((await leader.get("/keys?limit=1000")).text).not.toContain("abandoned");
 });
 
 longTest("bodies beyond 256 MiB are refused while they wait for a leader", async () => {
   const valueBytesMax = VALUE_BYTES_MAX_CEILING;
-  const election = new AbortController();
-  const asked = new Set<unknown>();
-  // A retry waits for the election. Each encodes its value again, which would starve the uploads.
-  const open: OpenLocal = (answered) => ({
-    send: ({ id, key }: RawAnswer) => {
-      const written = (): void => answered({ id, ...WRITTEN });
-      if (election.signal.aborted) setImmediate(written);
-      else if (asked.has(key)) onAbort(election.signal, written);
-      else setImmediate(() => answered({ id, ...NO_LEADER }));
-      asked.add(key);
-      return true;
-    },
-    close: () => {},
-  });
-  const api = await serveFake(open, { forwards: true, valueBytesMax });
+  const api = await standbyOf({}, { valueBytesMax });
   const body = Buffer.alloc(valueBytesMax, "a");
   const puts = Array.from({ length: 65 }, (_, index) => api.put(`/keys/${index}?timeoutMs=60000`, body));
   expect((await Promise.race(puts)).json).toMatchObject({ code: "OVERLOADED", outcome: "failed" });
-  election.abort();
-  expect((await Promise.all(puts)).filter(({ status }) => status === 200)).toHaveLength(64);
-});
-
-test("a forwarded write ends at its timeoutMs, and is refused if it arrives after that", async () => {
-  let arriveBy = "";
-  const stalled = await brokenLeader(({ req }) => (arriveBy = String(req.headers["x-holdfast-arrive-by"])));
-  const port = await forwarding(() => ledBy(stalled.address));
-  // On a busy machine a short time can end before the request is sent.
-  let status = 0;
-  for (let timeoutMs = 300; arriveBy === ""; timeoutMs *= 2)
-    ({ status } = await port.ask("PUT", `/keys/late?timeoutMs=${timeoutMs}`, { body: "old" }));
-  expect([status, arriveBy]).toEqual([504, expect.stringMatching(/^\d+$/)]);
-  const leading = await forwarding(() => WRITTEN);
-  const arriving = (by: string) =>
-    leading.ask("PUT", "/keys/late", { body: "old", headers: { "x-holdfast-arrive-by": by } });
-  expect((await arriving(arriveBy)).status).toBe(503);
-  expect((await arriving(String(Date.now() + 60_000))).status).toBe(200);
+  await api.server.close();
+  await Promise.allSettled(puts);
 });

@@ -9,9 +9,10 @@ import path from "node:path";
 import { expect } from "vitest";
 import { CoordinatorServer } from "../../../coordinator/server/server.ts";
 import { HTTP_TIMEOUTS, startHttp, type HttpOptions, type HttpServer } from "../../../coordinator/http/http-server.ts";
-import type { OpenLocal } from "../../../coordinator/http/backend.ts";
+import { localBackend, type OpenLocal } from "../../../coordinator/http/backend.ts";
 import { EventLog } from "../../../coordinator/http/events.ts";
 import type { ProcessMetrics } from "../../../coordinator/http/prometheus.ts";
+import { leaderHttpOf } from "../../../coordinator/http/proxy.ts";
 import { VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
 import { NodeServer } from "../../../storage-node/server.ts";
 import { until } from "../../support/polling.ts";
@@ -180,15 +181,27 @@ export class RestCluster {
 
   private constructor() {
     this.coordinator = new CoordinatorServer({
-      host: "127.0.0.1",
-      port: 0,
-      clusterFile: path.join(this.folder, "cluster.json"),
-      join: [],
-      valueBytesMax: VALUE_BYTES_MAX_DEFAULT,
+      ...this.#serverOptions,
       role: (news) => this.events.role(news, this.coordinator.address),
       notice: (about, text) => this.events.notice(about, text),
-      failed,
     });
+  }
+
+  get #serverOptions() {
+    const clusterFile = path.join(this.folder, "cluster.json");
+    return { host: "127.0.0.1", port: 0, clusterFile, join: [], valueBytesMax: VALUE_BYTES_MAX_DEFAULT, failed };
+  }
+
+  /** Starts another coordinator, and waits until it knows where the leader serves REST. */
+  async startStandby(options: Partial<HttpOptions> = {}): Promise<Api> {
+    this.coordinator.httpAddress = this.api.server.address;
+    const standby = new CoordinatorServer({ ...this.#serverOptions, role: () => {}, notice: () => {} });
+    closers.push(() => standby.stop());
+    await standby.start();
+    const open: OpenLocal = (answered, caller) => standby.openLocalClient(answered, caller);
+    const refusal = () => localBackend(open).call({ op: "ops" }).catch(leaderHttpOf);
+    await until("the leader's HTTP address", async () => typeof (await refusal()) === "string");
+    return await serveFake(open, options);
   }
 
   get api(): Api {

@@ -244,7 +244,7 @@ longTest("the number of readers is limited, and adds still work at the limit", a
 
 describe.each(["leader", "standby"] as const)("at the %s", (role) => {
   describe.each(["/streams/lines", "/watch?prefix=lines:&since=now"])("the position of %s", (target) => {
-    /** The lines that follow the first id. The standby relays, because a page asks. */
+    /** The lines that follow the first id. The standby forwards, because a page asks. */
     async function afterId(accept: string | undefined): Promise<string> {
       const headers = { authorization: `Bearer ${ADMIN}`, "sec-fetch-site": "same-origin", ...(accept && { accept }) };
       const request = httpGet(team[role].url + target, { headers, agent: false });
@@ -279,16 +279,17 @@ test("without a leader, a browser gets events that end, and an add is refused", 
 });
 
 // It swaps the roles of the two coordinators, so it comes last.
-test("responses end at a failover, and resume at the next leader without a gap", async () => {
+test("at a failover, the leader's responses end and resume without a gap, and forwarded ones continue", async () => {
   const [former, next] = [team.leader, team.standby];
   const token = team.tokens.blog;
   const open = [await Events.open("moving", { token }), await Events.open("moving", { token, server: next })];
   await filled("blog/moving", 2);
   for (const events of open) await events.idsUntil(2);
   await team.session.call({ op: "stepdown" });
-  await Promise.all(open.map(({ ended }) => ended));
+  await open[0]?.ended;
   for (const { text } of open) expect(text).not.toContain("error");
   expect(await post("moving", "3", { token, server: next })).toEqual({ status: 200, id: 3 });
+  expect(await open[1]?.idsUntil(3)).toEqual([1, 2, 3]);
   await soon(async () => {
     const { response } = await Events.open("moving", { server: former });
     expect([response.statusCode, response.headers.location]).toEqual([307, `${next.url}/streams/moving`]);

@@ -1,0 +1,141 @@
+// The instances of the client library that REST runs, which requests lease.
+//
+// - The leader runs it for streams, which are a feature of the library. Such a client reaches only
+//   this coordinator: when that stops leading, its readers end, and the HTTP clients reconnect.
+// - A standby runs it for the requests that it forwards. Such a client presents its callers' token
+//   to the leader, and follows a failover.
+//
+// The requests of a token share a client, so concurrent adds share a commit, and readers a watch.
+// Only authenticated requests get here, so the number of tokens bounds the number of clients.
+
+import type { IncomingMessage } from "node:http";
+import { KvClient } from "../../shared/client/client.ts";
+import { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
+import { type OpenSession, openSession } from "../../shared/client/connection/session.ts";
+import { OperationIds } from "../../shared/client/requests/operation-ids.ts";
+import type { RetryContext } from "../../shared/client/requests/retry-loop.ts";
+import { RetryBudget } from "../../shared/client/requests/retry.ts";
+import { KvError } from "../../shared/errors.ts";
+import { DEADLINE_MS_DEFAULT } from "../../shared/limits.ts";
+import type { Credentials } from "../../shared/net/auth.ts";
+import { tokenIn } from "../../shared/net/http-auth.ts";
+import type { Security } from "../../shared/net/security.ts";
+import { monotonicMs } from "../../shared/process/clock.ts";
+import { clearTimeout, setTimeout } from "../../shared/process/timers.ts";
+import { localBackend, type OpenLocal } from "./backend.ts";
+import { appOf, callerOf, type Sent, tokenOf } from "./callers.ts";
+import { LocalConnection } from "./local-connection.ts";
+
+/** The seed of every client. It leads, or names the leader. */
+const HERE = "this coordinator";
+/** A client without requests is closed after this time. */
+const IDLE_MS = 10_000;
+/** The deadline of a forwarded request without a `timeoutMs`. A failover takes 1 to 3 s. */
+const FORWARDED_MS_DEFAULT = 5_000;
+
+interface SharedClient extends RetryContext {
+  readonly ids: OperationIds;
+  readonly leases: Set<AbortController>;
+  kv?: KvClient;
+  idle?: NodeJS.Timeout;
+}
+
+/** A request's share of a client. */
+export interface Lease {
+  readonly client: SharedClient;
+  /** Abort it to release the client. It aborts with a KvError if the request must end. */
+  readonly ending: AbortController;
+  /** The default for its request. */
+  readonly timeoutMs: number;
+}
+
+export interface StreamLease extends Lease {
+  readonly kv: KvClient;
+}
+
+export class LibraryClients {
+  readonly #open: OpenLocal;
+  readonly #security: Security;
+  readonly #clients = new Map<string, SharedClient>();
+  readonly #forwarded = new WeakMap<IncomingMessage, Lease>();
+
+  constructor(open: OpenLocal, security: Security) {
+    this.#open = open;
+    this.#security = security;
+  }
+
+  /** A client that reaches the leader with the token of the request. */
+  forForwarding(request: Sent): Lease {
+    const { tokens, credentials } = this.#security;
+    // A cluster without tokens accepts any text in their place.
+    const token = tokens || appOf(request) ? tokenIn(request.raw.headers.authorization) : undefined;
+    const id = `forwarding ${token}`;
+    const client = this.#clients.get(id) ?? this.#add(id, request, { token, tls: credentials.tls });
+    const lease = this.#lease(id, client, FORWARDED_MS_DEFAULT);
+    this.#forwarded.set(request.raw, lease);
+    return lease;
+  }
+
+  /** @throws KvError such as NOT_LEADER, before anything was done */
+  async forStreams(request: Sent, timeoutMs?: number): Promise<StreamLease> {
+    const lease = this.#forwarded.get(request.raw) ?? (await this.#atLeader(request));
+    const { client, ending } = lease;
+    const waitMs = timeoutMs ?? lease.timeoutMs;
+    // Only the leader's hello has an application's prefix.
+    const result = await client.finder.wait({ deadlineAtMs: monotonicMs() + waitMs, signal: ending.signal });
+    if (result === "done") return { ...lease, kv: (client.kv ??= new KvClient(client.finder, {})) };
+    ending.abort();
+    throw client.finder.noLeader(`searched for ${waitMs} ms`);
+  }
+
+  async close(): Promise<void> {
+    await Promise.all([...this.#clients].map(([id, client]) => this.#remove(id, client)));
+  }
+
+  async #atLeader(request: Sent): Promise<Lease> {
+    // Only a leader answers this. The client library would wait for one, and hide where it is.
+    await localBackend(this.#open).call<"ops">({ op: "ops" });
+    const id = `leading ${tokenOf(request)}`;
+    return this.#lease(id, this.#clients.get(id) ?? this.#add(id, request, undefined), DEADLINE_MS_DEFAULT);
+  }
+
+  #lease(id: string, client: SharedClient, timeoutMs: number): Lease {
+    const ending = new AbortController();
+    clearTimeout(client.idle);
+    client.leases.add(ending);
+    ending.signal.addEventListener("abort", () => {
+      client.leases.delete(ending);
+      if (client.leases.size === 0) client.idle = setTimeout(() => void this.#remove(id, client), IDLE_MS).unref();
+    });
+    return { client, ending, timeoutMs };
+  }
+
+  /** @param credentials For other processes. Undefined: the client reaches only this one. */
+  #add(id: string, request: Sent, credentials: Credentials | undefined): SharedClient {
+    const { identity, grant } = callerOf(request) ?? {};
+    const caller = grant && identity && { peer: "REST", identity };
+    const connect = async (): Promise<LocalConnection> => new LocalConnection(this.#open, caller);
+    const open: OpenSession = async (address, options) => {
+      if (address !== HERE && credentials) return await openSession(address, { ...options, credentials });
+      if (address !== HERE) throw new KvError("NODE_UNREACHABLE", `REST only uses ${HERE}`);
+      const session = await openSession(address, { ...options, connect });
+      if (session.hello.role !== "leader" && !credentials) endLeases(client, `${HERE} no longer leads; try again`);
+      return session;
+    };
+    const finder = new LeaderFinder([HERE], {}, open);
+    const client: SharedClient = { finder, budget: new RetryBudget(), ids: new OperationIds(grant), leases: new Set() };
+    this.#clients.set(id, client);
+    return client;
+  }
+
+  async #remove(id: string, client: SharedClient): Promise<void> {
+    endLeases(client, `${HERE} is stopping`);
+    clearTimeout(client.idle);
+    this.#clients.delete(id);
+    await (client.kv ?? client.finder).close();
+  }
+}
+
+function endLeases({ leases }: SharedClient, why: string): void {
+  for (const ending of leases) ending.abort(new KvError("NO_LEADER", why));
+}

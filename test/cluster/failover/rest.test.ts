@@ -1,0 +1,72 @@
+// REST at a standby while leaders die or stall. With real processes.
+import { afterEach, expect, test } from "vitest";
+import { soon, until } from "../../support/polling.ts";
+import { freePort } from "../../support/ports.ts";
+import { closeClusters, ClusterProcess } from "../../support/processes/cluster-process.ts";
+
+const WRITERS = 16;
+const KILLS = 3;
+/** A standby forwards the requests of web pages. */
+const FROM_PAGE = { "sec-fetch-site": "same-origin" };
+
+afterEach(() => closeClusters());
+
+/** Makes the first coordinator, which has the HTTP port, a standby. @returns the leader */
+async function otherLeader(cluster: ClusterProcess): Promise<string> {
+  await cluster.standbys(2);
+  return await until("another leader", async () => {
+    const leader = await cluster.leader();
+    if (leader !== "first") return leader;
+    await cluster.call({ op: "stepdown" }).catch(() => {}); // on a busy machine, it may take another try
+    return undefined;
+  });
+}
+
+test("C8: through three kills of the leader, no write is unknown, and every counter is exact", async () => {
+  const http = await freePort();
+  const cluster = await ClusterProcess.start({ coordinators: 3, http });
+  const ask = async (method: string, target: string) => {
+    const answer = await fetch(`http://127.0.0.1:${http}${target}?timeoutMs=60000`, { method, headers: FROM_PAGE });
+    return { ...((await answer.json()) as { readonly value?: string }), status: answer.status };
+  };
+  const counts = Array.from({ length: WRITERS }, () => 0);
+  const unexpected: object[] = [];
+  const allProceed = async (): Promise<void> => {
+    const before = [...counts];
+    await soon(() => expect(counts.filter((count, writer) => count < (before[writer] ?? 0) + 3)).toEqual([]));
+  };
+  for (let kill = 0; kill < KILLS; kill++) {
+    const leader = await otherLeader(cluster);
+    const done = new AbortController();
+    const writers = counts.map(async (_, writer) => {
+      while (!done.signal.aborted) {
+        const answer = await ask("POST", `/keys/counter:${writer}/increment`);
+        if (answer.status === 200) counts[writer] = (counts[writer] ?? 0) + 1;
+        else if (answer.status !== 503) unexpected.push(answer); // 503: it came during the election
+      }
+    });
+    await allProceed();
+    await cluster.killCoordinator(leader);
+    await allProceed();
+    done.abort();
+    await Promise.all(writers);
+    await cluster.startCoordinator(leader);
+  }
+  expect(unexpected).toEqual([]);
+  const stored = await Promise.all(counts.map((_, writer) => ask("GET", `/keys/counter:${writer}`)));
+  expect(stored.map(({ value }) => Number(value))).toEqual(counts);
+});
+
+test("a write and a watch leave a stalled leader", async () => {
+  const http = await freePort();
+  const cluster = await ClusterProcess.start({ coordinators: 3, http });
+  const leader = await otherLeader(cluster);
+  const ask = (method: string, target: string) =>
+    fetch(`http://127.0.0.1:${http}${target}`, { method, headers: FROM_PAGE });
+  const increment = async () => await (await ask("POST", "/keys/counter/increment?timeoutMs=60000")).json();
+  await soon(async () => expect(await increment()).toMatchObject({ value: "1" }));
+  const events = await ask("GET", "/watch");
+  cluster.coordinatorOf(leader).child.kill("SIGSTOP");
+  expect(await increment()).toMatchObject({ value: "2" });
+  expect(await events.text()).toContain("retry: 500");
+});
