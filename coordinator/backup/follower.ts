@@ -7,7 +7,7 @@
 //
 // Each mark also stores the table of applications. If that fails, the keys are still saved, but the
 // cursor is not acknowledged.
-import { ChangeFeed, type ReachedCursor } from "../../shared/client/change-feed.ts";
+import { ChangeFeed, type ReachedCursor } from "../../shared/client/watches/change-feed.ts";
 import type { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
 import { isTransient, retryTransient } from "../../shared/client/requests/retry-transient.ts";
 import { KvError } from "../../shared/errors.ts";

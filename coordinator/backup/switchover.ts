@@ -7,7 +7,7 @@
 // The table of applications has no cursor, so it is copied here: before the follower ends, while
 // the command can still be repeated, and again afterwards, when no follower can overwrite it.
 import { setTimeout as sleep } from "node:timers/promises";
-import { ChangeFeed } from "../../shared/client/change-feed.ts";
+import { ChangeFeed } from "../../shared/client/watches/change-feed.ts";
 import type { KvClient } from "../../shared/client/client.ts";
 import type { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
 import { isTransient } from "../../shared/client/requests/retry-transient.ts";

@@ -31,7 +31,7 @@ export type { Atomic } from "./atomic.ts";
 export type { Entry } from "./entry.ts";
 export { key } from "./key.ts";
 export type { KeyPart } from "./key.ts";
-export type { LiveMap } from "./live.ts";
+export type { LiveMap } from "./watches/live.ts";
 export type { Lock } from "./lock.ts";
 export type {
   Appended,
@@ -49,7 +49,7 @@ export type { Message, StreamReader } from "./streams/reader.ts";
 export type { Stream } from "./streams/stream.ts";
 export type { TracedOperation } from "./tracing.ts";
 export type { Transaction } from "./transaction.ts";
-export type { Change, Watch } from "./watch.ts";
+export type { Change, Watch } from "./watches/watch.ts";
 export type {
   Bounds,
   CommitOptions,

@@ -7,13 +7,13 @@ import { hiddenPrefix } from "../model/applications.ts";
 import type { Level, UpdateName } from "../protocol/operations.ts";
 import { Atomic } from "./atomic.ts";
 import type { AtomicRequest } from "../protocol/atomic.ts";
-import { ChangeFeed } from "./change-feed.ts";
+import { ChangeFeed } from "./watches/change-feed.ts";
 import { countKeys, countOwnKeys, isCountOfRange } from "./count.ts";
 import type { Entry } from "./entry.ts";
 import { toJson } from "./json.ts";
 import { CLIENT_INTERNALS } from "./connection/client-internals.ts";
 import type { LeaderFinder } from "./connection/leader-finder.ts";
-import { LiveMap } from "./live.ts";
+import { LiveMap } from "./watches/live.ts";
 import { acquire, type Lock, queueAtLeader } from "./lock.ts";
 import { READ_UNITS, sizeOf, unitsReadBy } from "./requests/bulk.ts";
 import { OperationIds } from "./requests/operation-ids.ts";
@@ -69,7 +69,7 @@ import { commitWithMessages, Stream, type StreamHost } from "./streams/stream.ts
 import { Streams } from "./streams/streams.ts";
 import { runTransaction, type Transaction } from "./transaction.ts";
 import { type AskedUpdate, updateMessage } from "./requests/update-message.ts";
-import { Watch } from "./watch.ts";
+import { Watch } from "./watches/watch.ts";
 import type { ClientMessage, GetMessage, UpdateMessage } from "./connection/wire.ts";
 
 /** A client of one cluster, created by `connect`. Operations can run concurrently. */

@@ -17,7 +17,7 @@ import { clearTimeout, setTimeout, TIMER_MS_MAX } from "../process/timers.ts";
 import type { LeaderFinder } from "./connection/leader-finder.ts";
 import type { DeleteOptions, LockOptions, PutOptions } from "./options.ts";
 import { isFinal } from "./requests/retry-transient.ts";
-import { type Deadline, pause, remainingMs } from "./requests/retry.ts";
+import { type Deadline, pause, remainingMs } from "./deadline.ts";
 import { type TestClock, testClockOf } from "./test-clock.ts";
 
 interface Store {

@@ -13,7 +13,7 @@ import {
   type ScanOptions,
   type ScanPageOptions,
 } from "./options.ts";
-import { onAbort } from "./requests/abort.ts";
+import { onAbort } from "./abort.ts";
 import type { ScanPage } from "./results.ts";
 
 interface PageReader {

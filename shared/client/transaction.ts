@@ -21,7 +21,7 @@ import {
   NO_OPTIONS,
   type OperationOptions,
 } from "./options.ts";
-import { onAbort } from "./requests/abort.ts";
+import { onAbort } from "./abort.ts";
 import { retryConflicts, CONCURRENT } from "./requests/retry-conflicts.ts";
 import type { StreamOf } from "./streams/stream.ts";
 

@@ -3,7 +3,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { KvClient } from "../../shared/client/client.ts";
-import type { Change } from "../../shared/client/watch.ts";
+import type { Change } from "../../shared/client/watches/watch.ts";
 import { KvError } from "../../shared/errors.ts";
 import { LONG } from "../support/long.ts";
 import { sleep } from "./workloads/application.ts";

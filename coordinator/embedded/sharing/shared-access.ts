@@ -11,7 +11,7 @@ import { existsSync } from "node:fs";
 import path from "node:path";
 import { allSettled } from "../../../shared/all-settled.ts";
 import type { GuestLink, Holder, OpenOptions } from "../../../shared/client/embedded/options.ts";
-import { onAbort } from "../../../shared/client/requests/abort.ts";
+import { onAbort } from "../../../shared/client/abort.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { DEADLINE_MS_DEFAULT } from "../../../shared/limits.ts";
 import { EMBEDDED_NODE } from "../../../shared/net/inside.ts";

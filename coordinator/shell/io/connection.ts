@@ -11,7 +11,8 @@ import { checkFitsLine, fitted } from "../../../shared/client/connection/line-fi
 import type { Session } from "../../../shared/client/connection/session.ts";
 import { OperationIds } from "../../../shared/client/requests/operation-ids.ts";
 import { RetryLoop } from "../../../shared/client/requests/retry-loop.ts";
-import { mayChange, RetryBudget, waitFor } from "../../../shared/client/requests/retry.ts";
+import { waitFor } from "../../../shared/client/deadline.ts";
+import { mayChange, RetryBudget } from "../../../shared/client/requests/retry.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { hiddenPrefix } from "../../../shared/model/applications.ts";
 import { isEmbeddedAddress } from "../../../shared/model/embedded-address.ts";

@@ -14,7 +14,7 @@ import { monotonicMs } from "../../process/clock.ts";
 import { Atomic } from "../atomic.ts";
 import type { CommitOptions, KvClient } from "../client.ts";
 import { CLIENT_INTERNALS } from "../connection/client-internals.ts";
-import { waitFor } from "../requests/retry.ts";
+import { waitFor } from "../deadline.ts";
 import { retryTransient } from "../requests/retry-transient.ts";
 import { Transaction } from "../transaction.ts";
 import { BullmqBackend } from "./bullmq/backend.ts";

@@ -15,7 +15,7 @@ import { clearTimeout, setImmediate, setTimeout } from "../../process/timers.ts"
 import { checkMessageBytes, checkName, type WireMessage } from "../../protocol/channels.ts";
 import type { AnswerTo, CoordinatorMessage, PlainAnswer } from "../../protocol/client-messages.ts";
 import type { KvClient } from "../client.ts";
-import { backoffMs, pause } from "../requests/retry.ts";
+import { backoffMs, pause } from "../deadline.ts";
 import { CLIENT_INTERNALS } from "./client-internals.ts";
 import type { LeaderFinder } from "./leader-finder.ts";
 import { LINK_OPTIONS, RelayLink } from "./relay-link.ts";

@@ -20,7 +20,7 @@ import { lookupHost } from "../../net/lookup.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { clearInterval, setInterval, setTimeout } from "../../process/timers.ts";
 import type { Attachment } from "../embedded/options.ts";
-import { backoffMs, type Deadline, pause, waitFor, type WaitResult } from "../requests/retry.ts";
+import { backoffMs, type Deadline, pause, waitFor, type WaitResult } from "../deadline.ts";
 import { type OpenSession, openSession, type Session } from "./session.ts";
 
 /** Concurrent probes, so that one silent address does not block the others. */

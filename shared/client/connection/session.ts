@@ -28,7 +28,7 @@ import { monotonicMs } from "../../process/clock.ts";
 import type { AnswerTo, ClientHelloAnswer, PlainAnswer } from "../../protocol/client-messages.ts";
 import { answersIn } from "../../protocol/compact.ts";
 import { PROTOCOL_VERSIONS, refusalIfTooNew, refusalIfTooOld, REVISION, revisionOf } from "../../protocol/version.ts";
-import { onAbort } from "../requests/abort.ts";
+import { onAbort } from "../abort.ts";
 import { type Call, type CallOptions, Calls, type OnProgress, PromiseCall } from "./calls.ts";
 import { LatestVersion } from "./latest-version.ts";
 import { fitsInSomeForm } from "./line-fit.ts";

@@ -9,7 +9,7 @@ import type { CallOptions } from "../connection/calls.ts";
 import type { SlotMap } from "./slot-map.ts";
 import type { Member, NodeSessions } from "../connection/node-sessions.ts";
 import { lifetimeAt } from "./quorum-read.ts";
-import { type Deadline, remainingMs } from "../requests/retry.ts";
+import { type Deadline, remainingMs } from "../deadline.ts";
 
 /** At level `one`, the next node is asked after this time. */
 const IMPATIENT_MS = 250;

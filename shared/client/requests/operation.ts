@@ -15,7 +15,7 @@ import type { AtomicRequest } from "../../protocol/atomic.ts";
 import type { GetAnswer, PlainAnswer, ScanAnswer, StatsAnswer, WriteAnswer } from "../../protocol/client-messages.ts";
 import type { UsageAnswer } from "../../protocol/usage-messages.ts";
 import { valueWeight } from "../../model/record.ts";
-import { onAbort } from "./abort.ts";
+import { onAbort } from "../abort.ts";
 import { type Call, deferred } from "../connection/calls.ts";
 import { SlotMap } from "../reads/slot-map.ts";
 import { KeyOrder, type Place } from "./per-key-ordering.ts";

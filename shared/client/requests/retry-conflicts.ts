@@ -3,7 +3,7 @@
 // set of its own.
 import { KvError } from "../../errors.ts";
 import { monotonicMs } from "../../process/clock.ts";
-import { pause } from "./retry.ts";
+import { pause } from "../deadline.ts";
 
 const PAUSE_MS_MAX = 10_000;
 

@@ -9,20 +9,8 @@ import { ANSWER_MARGIN_MS } from "../connection/calls.ts";
 import type { Place } from "./per-key-ordering.ts";
 import type { LeaderFinder } from "../connection/leader-finder.ts";
 import { fitted } from "../connection/line-fit.ts";
-import {
-  AttemptHistory,
-  backoffMs,
-  type Deadline,
-  type Doubt,
-  endOf,
-  mayChange,
-  type OperationMessage,
-  pause,
-  remainingMs,
-  type RetryBudget,
-  waitFor,
-  type WaitResult,
-} from "./retry.ts";
+import { backoffMs, type Deadline, pause, remainingMs, waitFor, type WaitResult } from "../deadline.ts";
+import { AttemptHistory, type Doubt, endOf, mayChange, type OperationMessage, type RetryBudget } from "./retry.ts";
 import type { Session } from "../connection/session.ts";
 import { type ClientMessage, requestOf } from "../connection/wire.ts";
 

@@ -2,7 +2,7 @@
 // must be idempotent. Single operations have their own retries, with a budget (retry-loop.ts).
 import { KvError } from "../../errors.ts";
 import { monotonicMs } from "../../process/clock.ts";
-import { waitFor } from "./retry.ts";
+import { waitFor } from "../deadline.ts";
 
 /** Whether the same request may succeed later. */
 export function isTransient(error: unknown): error is KvError {

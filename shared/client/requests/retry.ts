@@ -1,5 +1,4 @@
-// The retry policy: which errors are retried, with what backoff and budget. Also has the helpers
-// that wait with a deadline.
+// The retry policy: which errors are retried, with what backoff and budget.
 //
 // A retry is safe if the first attempt had no effect (OVERLOADED, for example). If its outcome is
 // unknown, a read is simply repeated. A write is resent with the same operation id, which makes the
@@ -7,12 +6,9 @@
 
 import type { ErrorCode } from "../../errors.ts";
 import { KvError } from "../../errors.ts";
-import { monotonicMs } from "../../process/clock.ts";
-import { clearTimeout, setTimeout, TIMER_MS_MAX } from "../../process/timers.ts";
 import type { DataRequest, ScanRequest, WithoutId } from "../../protocol/client-messages.ts";
 import { changesKeys, type RequestOf } from "../../protocol/operations.ts";
 import { parsePair } from "../../model/record.ts";
-import { onAbort } from "./abort.ts";
 import type { FailedEnd } from "./per-key-ordering.ts";
 
 /** Errors that are not listed here are never retried. */
@@ -128,18 +124,6 @@ export class AttemptHistory<Message extends OperationMessage | AtomicMessage = O
   }
 }
 
-const BACKOFF_MS_MIN = 25;
-const BACKOFF_MS_MAX = 1_000;
-
-/**
- * Exponential backoff with full jitter.
- * @param attempt Attempts made so far, at least 1.
- * @see Brooker 2015, "Exponential Backoff And Jitter"
- */
-export function backoffMs(attempt: number): number {
-  return Math.random() * Math.min(BACKOFF_MS_MAX, BACKOFF_MS_MIN * 2 ** attempt);
-}
-
 /** One retry for ten operations: clients add at most 10 % to the load of an overloaded cluster. */
 const RETRIES_PER_OPERATION = 0.1;
 /** The burst allowance, for a cluster that refuses operations only briefly. */
@@ -160,50 +144,4 @@ export class RetryBudget {
     this.#left -= 1;
     return true;
   }
-}
-
-export interface Deadline {
-  /** On the monotonic clock, in ms. */
-  readonly deadlineAtMs: number;
-  readonly signal?: AbortSignal | undefined;
-}
-
-export type WaitResult = "done" | "deadline" | "aborted";
-
-export function remainingMs(deadline: Deadline): number {
-  return Math.max(0, deadline.deadlineAtMs - monotonicMs());
-}
-
-/**
- * Waits for a callback, but not beyond the deadline. Never rejects.
- * @param subscribe Registers the callback, and returns a function that removes it again.
- */
-export function waitFor(deadline: Deadline, subscribe: (done: () => void) => () => void): Promise<WaitResult> {
-  const { signal } = deadline;
-  if (signal?.aborted) return Promise.resolve("aborted");
-  return new Promise((resolve) => {
-    let unsubscribe = (): void => {}; // the callback may come before there is anything to remove
-    const end = (result: WaitResult): void => {
-      clearTimeout(timer);
-      unsubscribeAbort();
-      unsubscribe();
-      resolve(result);
-    };
-    const start = (): NodeJS.Timeout =>
-      remainingMs(deadline) > TIMER_MS_MAX
-        ? setTimeout(() => (timer = start()), TIMER_MS_MAX)
-        : setTimeout(() => end("deadline"), remainingMs(deadline));
-    let timer = start();
-    const unsubscribeAbort = onAbort(signal, () => end("aborted"));
-    unsubscribe = subscribe(() => end("done"));
-  });
-}
-
-/** Waits for `delayMs`, but not beyond the deadline. */
-export function pause(deadline: Deadline, delayMs: number): Promise<WaitResult> {
-  if (delayMs <= 0) return Promise.resolve(deadline.signal?.aborted ? "aborted" : "done");
-  return waitFor(deadline, (done) => {
-    const timer = setTimeout(done, delayMs);
-    return () => clearTimeout(timer);
-  });
 }

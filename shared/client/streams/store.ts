@@ -3,7 +3,7 @@
 import { messagePrefix, sortKey } from "../../model/stream.ts";
 import type { AtomicRequest } from "../../protocol/atomic.ts";
 import type { WriteAnswer } from "../../protocol/client-messages.ts";
-import type { ChangeFeed, FeedListener } from "../change-feed.ts";
+import type { ChangeFeed, FeedListener } from "../watches/change-feed.ts";
 import type { Entry } from "../entry.ts";
 import type { CommitOptions, DeleteOptions, OperationOptions, PutOptions, ScanPageOptions } from "../options.ts";
 import type { Pacer } from "../requests/pacer.ts";

@@ -20,7 +20,7 @@ import { monotonicMs } from "../../process/clock.ts";
 import { within } from "../../process/timers.ts";
 import { atomicBytes, type AtomicRequest } from "../../protocol/atomic.ts";
 import type { CommitOptions } from "../options.ts";
-import { onAbort } from "../requests/abort.ts";
+import { onAbort } from "../abort.ts";
 import { Batcher, rejected } from "../requests/batcher.ts";
 import type { Place } from "../requests/per-key-ordering.ts";
 import { isTransient } from "../requests/retry-transient.ts";

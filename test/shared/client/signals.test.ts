@@ -3,7 +3,7 @@ import { getEventListeners } from "node:events";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
-import { onAbort } from "../../../shared/client/requests/abort.ts";
+import { onAbort } from "../../../shared/client/abort.ts";
 import { PATIENT } from "../../support/patient.ts";
 
 let cluster: TestCluster;

@@ -309,7 +309,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
 
   // The client library.
   "shared/client/requests/per-key-ordering.ts": [["C3-retry", "this.queue?.hasOvertaken(this)", "false"]],
-  "shared/client/change-feed.ts": [["W2-start", "start !== undefined", "false"]],
+  "shared/client/watches/change-feed.ts": [["W2-start", "start !== undefined", "false"]],
   "shared/client/connection/latest-version.ts": [["C8-recent", "ageMs < PING_AFTER_MS", "true"]],
   "shared/client/lock.ts": [
     ["U5", "await untilFirst(queue, claim.secret, until)", "undefined"],

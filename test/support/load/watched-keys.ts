@@ -1,7 +1,7 @@
 // A client that watches many keys while a cluster is killed and frozen around it. In the end it has
 // to know what the store holds, and it may never have seen a key go back.
 import { connect, type KvClient } from "../../../shared/client/client.ts";
-import type { Change, Watch } from "../../../shared/client/watch.ts";
+import type { Change, Watch } from "../../../shared/client/watches/watch.ts";
 import { compare, parsePair, type Version } from "../../../shared/model/record.ts";
 
 /** Long enough for the watcher to notice that a connection is silent, and to begin again. */

@@ -13,12 +13,8 @@ import {
 } from "../../../../shared/client/connection/wire.ts";
 import { Entry } from "../../../../shared/client/entry.ts";
 import { wireValue } from "../../../../shared/client/options.ts";
-import {
-  type AtomicMessage,
-  AttemptHistory,
-  backoffMs,
-  RetryBudget,
-} from "../../../../shared/client/requests/retry.ts";
+import { backoffMs } from "../../../../shared/client/deadline.ts";
+import { type AtomicMessage, AttemptHistory, RetryBudget } from "../../../../shared/client/requests/retry.ts";
 import { type ErrorCode, KvError } from "../../../../shared/errors.ts";
 import { lineBytesMax } from "../../../../shared/limits.ts";
 import { LEVELS } from "../../../../shared/protocol/operations.ts";

@@ -8,7 +8,7 @@ import { allSettled } from "../../../../all-settled.ts";
 import { KEY_BYTES_MAX, RESERVATION_MS } from "../../../../limits.ts";
 import { utf8Bytes } from "../../../../model/record.ts";
 import type { KvClient } from "../../../client.ts";
-import type { Change } from "../../../watch.ts";
+import type { Change } from "../../../watches/watch.ts";
 import { Clock } from "./clock.ts";
 import { type ClientSource, Connection, rethrow } from "./connection.ts";
 import { Fences } from "./fences.ts";

@@ -5,7 +5,7 @@
 
 import { KvError } from "../../../../errors.ts";
 import { retryTransient } from "../../../requests/retry-transient.ts";
-import type { Change, Watch } from "../../../watch.ts";
+import type { Change, Watch } from "../../../watches/watch.ts";
 import type { Connection } from "./connection.ts";
 
 const CONNECT_PAUSE_MS = 100;

@@ -3,7 +3,7 @@
 //
 // Beyond the budget, the watches that hold more than an equal share pause. The others can together
 // hold one more budget at most.
-import type { LeaderFinder } from "./connection/leader-finder.ts";
+import type { LeaderFinder } from "../connection/leader-finder.ts";
 
 const BYTES_MAX = 64 * 1024 * 1024;
 

@@ -2,13 +2,13 @@
 //
 // The feeds of a client share one connection (connection/watch-hub.ts), which carries no
 // operations. A feed is cheap: it has no timer, and caches no keys.
-import type { KvError } from "../errors.ts";
-import type { WatchAnswer, WatchedChange } from "../protocol/client-messages.ts";
-import { resumeFields, withTimeline } from "../protocol/cursor.ts";
-import type { LeaderFinder } from "./connection/leader-finder.ts";
-import { hubOf, type WatchHub } from "./connection/watch-hub.ts";
-import type { ReachedCursor, Subscription } from "./connection/watch-link.ts";
-import { isTransient } from "./requests/retry-transient.ts";
+import type { KvError } from "../../errors.ts";
+import type { WatchAnswer, WatchedChange } from "../../protocol/client-messages.ts";
+import { resumeFields, withTimeline } from "../../protocol/cursor.ts";
+import type { LeaderFinder } from "../connection/leader-finder.ts";
+import { hubOf, type WatchHub } from "../connection/watch-hub.ts";
+import type { ReachedCursor, Subscription } from "../connection/watch-link.ts";
+import { isTransient } from "../requests/retry-transient.ts";
 
 export type { ReachedCursor };
 

@@ -2,17 +2,17 @@
 //
 // Changes are staged until their cursor arrives, so the cache only shows states that the cluster
 // had (W6). If the watch restarts, the old contents are served until the full listing has arrived.
-import { KvError } from "../errors.ts";
-import { LIVE_BYTES_MAX } from "../limits.ts";
-import { monotonicMs } from "../process/clock.ts";
-import { clearTimeout, queueMicrotask, setTimeout } from "../process/timers.ts";
-import type { WatchedChange } from "../protocol/client-messages.ts";
-import { valueWeight } from "../model/record.ts";
+import { KvError } from "../../errors.ts";
+import { LIVE_BYTES_MAX } from "../../limits.ts";
+import { monotonicMs } from "../../process/clock.ts";
+import { clearTimeout, queueMicrotask, setTimeout } from "../../process/timers.ts";
+import type { WatchedChange } from "../../protocol/client-messages.ts";
+import { valueWeight } from "../../model/record.ts";
 import { ChangeFeed, type ReachedCursor } from "./change-feed.ts";
-import { Entry } from "./entry.ts";
-import type { LeaderFinder } from "./connection/leader-finder.ts";
+import { Entry } from "../entry.ts";
+import type { LeaderFinder } from "../connection/leader-finder.ts";
 import { LiveProgress, type Versioned } from "./live-progress.ts";
-import { checkOptions, type CommitOptions, type LiveOptions, NO_OPTIONS } from "./options.ts";
+import { checkOptions, type CommitOptions, type LiveOptions, NO_OPTIONS } from "../options.ts";
 
 /** The delay before retrying after the cache has exceeded its size limit. */
 const TOO_LARGE_MS = 60_000;

@@ -3,12 +3,12 @@
 // The copy has a write once its cursor has passed that version (W2). That also holds for a key
 // outside its prefix, and across a failover, because a later leader's versions are higher. An idle
 // watch gets a cursor only every second, so a waiter asks the leader for one.
-import { KvError } from "../errors.ts";
-import { compare, parsePair, type Version } from "../model/record.ts";
-import { monotonicMs } from "../process/clock.ts";
-import { parseCursor } from "../protocol/cursor.ts";
+import { KvError } from "../../errors.ts";
+import { compare, parsePair, type Version } from "../../model/record.ts";
+import { monotonicMs } from "../../process/clock.ts";
+import { parseCursor } from "../../protocol/cursor.ts";
 import type { ReachedCursor } from "./change-feed.ts";
-import { type Deadline, waitFor } from "./requests/retry.ts";
+import { type Deadline, waitFor } from "../deadline.ts";
 
 /** A cursor stays below writes that are in flight, so a waiter asks again, with backoff. */
 const ASK_MS_MIN = 2;

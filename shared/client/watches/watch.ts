@@ -3,16 +3,16 @@
 // Changes are buffered in two batches: one is being delivered while the next one fills. Within a
 // batch, changes to one key are coalesced. A batch ends with a cursor, so what was delivered up to
 // a cursor is a state that the cluster had (W6).
-import { KvError } from "../errors.ts";
-import { queueMicrotask } from "../process/timers.ts";
-import { valueWeight } from "../model/record.ts";
-import type { WatchedChange } from "../protocol/client-messages.ts";
-import { onAbort } from "./requests/abort.ts";
+import { KvError } from "../../errors.ts";
+import { queueMicrotask } from "../../process/timers.ts";
+import { valueWeight } from "../../model/record.ts";
+import type { WatchedChange } from "../../protocol/client-messages.ts";
+import { onAbort } from "../abort.ts";
 import { ChangeFeed } from "./change-feed.ts";
-import { closable } from "./closable.ts";
-import { Entry } from "./entry.ts";
-import type { LeaderFinder } from "./connection/leader-finder.ts";
-import type { WatchOptions } from "./options.ts";
+import { closable } from "../closable.ts";
+import { Entry } from "../entry.ts";
+import type { LeaderFinder } from "../connection/leader-finder.ts";
+import type { WatchOptions } from "../options.ts";
 import { budgetOf, type WatchBudget } from "./watch-budget.ts";
 
 /** One change of a key. */

@@ -4,7 +4,7 @@
 // The listener goes with the last operation, because Node.js keeps a signal of `AbortSignal.any`
 // in memory for as long as it has one.
 
-import { warnOnce } from "../warnings.ts";
+import { warnOnce } from "./warnings.ts";
 
 interface Subscribers {
   readonly callbacks: Set<() => void>;
