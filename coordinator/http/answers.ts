@@ -86,6 +86,7 @@ const OPERATION = open(
   alsoOld({
     operation: { ...TEXT, description: "id of the operation" },
     kind: { type: "string", enum: ["addnode", "removenode", "setreplica", "replace", "zones"] },
+    node: { ...TEXT, description: "the node that `addnode` adds" },
     command: TEXT,
     phase: { type: "string", enum: ["queued", "moving", "waiting", "cancelling", "done", "failed", "cancelled"] },
     ...each(COUNT, "slotsMoved", "slotsTotal", "keysMoved", "keysTotal", "bytesMoved"),
@@ -95,7 +96,7 @@ const OPERATION = open(
     notes: list(TEXT),
     endedAgoMs: MS,
   }),
-  ["holdMs", "freezeMs", "ahead", "notes", "endedAgoMs"],
+  ["node", "holdMs", "freezeMs", "ahead", "notes", "endedAgoMs"],
 );
 
 const CERTIFICATE = open(

@@ -6,7 +6,7 @@
 //   printed, and curl treats a redirect as a success.
 // - Otherwise it forwards the requests of web pages, because the same-origin policy ties a page to
 //   the coordinator that served it. Other clients get a 307 redirect (http-server.ts). After a
-//   hand-over, they wait until the new leader's HTTP address is known.
+//   handover, they wait until the new leader's HTTP address is known.
 //
 // To forward a request is to run its handler again, with a backend that leads to the leader
 // (to-leader.ts). A request from another coordinator is never forwarded, which prevents loops.

@@ -125,7 +125,7 @@ export class Journals {
    * before it waits for anything else.
    *
    * A transaction that fills a journal by itself overtakes no other. Otherwise a series of them
-   * could keep two journals full in turn, and starve one that needs both.
+   * could keep two journals full alternately, and starve one that needs both.
    * @returns false if the deadline comes first
    */
   *capacity(slots: readonly number[], { bytes, deadline }: AtomicOperation): Coroutine<boolean> {

@@ -1,6 +1,6 @@
 // The lock that a transaction holds on one key, and the reads and writes it makes under that lock.
 //
-// Locks are handed over early (T11): when a transaction commits, the next one in the key's queue
+// Locks are passed on early (T11): when a transaction commits, the next one in the key's queue
 // gets the lock at once. It reads the committed value from memory, and orders its own write after
 // that of its predecessor.
 import { type Coroutine, Future, gather, sleep, wait } from "../coroutine.ts";

@@ -19,7 +19,7 @@ const IDLE_POLLS = 3;
 const HOLD_POLLS_MAX = 500;
 /** Node.js also waits for writes to a socket. A guest that reads nothing for so long is cut off. */
 const STALLED_CHECKS_MAX = 5;
-/** How long a blocked guest can delay a hand-over, and the end of the process after it. */
+/** How long a blocked guest can delay a handover, and the end of the process after it. */
 const BLOCKED_GUEST_MS_MAX = 1_000;
 
 /** What the guests need of the store. */

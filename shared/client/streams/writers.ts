@@ -87,7 +87,7 @@ export class StreamWriters {
     const queued = { checks, changes, messages, size, timeoutMs, queuedAtMs, isInDoubt: false, isAborted: false };
     const queue = this.#queueOf(streams);
     const place = this.#store.reserve(queued);
-    takeTurn(queued, place, queue);
+    awaitPlace(queued, place, queue);
     const added = queue.submit(queued).finally(() => {
       place.leave("none"); // it has overtaken no operation, so its outcome matters to none
       this.#release(size.bytes);
@@ -193,7 +193,7 @@ export class StreamWriters {
 /**
  * Keeps the add blocked until the earlier operations on its keys have ended, or are in its queue.
  */
-function takeTurn(queued: Queued, place: Place, queue: object): void {
+function awaitPlace(queued: Queued, place: Place, queue: object): void {
   queued.blocked = undefined;
   if (place.maySend(queue)) return place.sent(queue);
   const changed = new Promise<void>((resolve) => {
@@ -202,7 +202,7 @@ function takeTurn(queued: Queued, place: Place, queue: object): void {
       resolve();
     });
   });
-  queued.blocked = changed.then(() => takeTurn(queued, place, queue));
+  queued.blocked = changed.then(() => awaitPlace(queued, place, queue));
 }
 
 function outcomeOf(added: Added | undefined): PromiseSettledResult<Added> {
@@ -218,7 +218,7 @@ function isOverdue({ queuedAtMs, timeoutMs }: Queued): boolean {
   return monotonicMs() - queuedAtMs >= timeoutMs;
 }
 
-/** Returns a function that is asked for each add in turn, and says whether it joins the batch. */
+/** Returns a function that is asked for one add after the other, and says whether it joins the batch. */
 function fitsInto(room: Size): (queued: Queued) => boolean {
   let { keys, bytes } = room;
   let batchTimeoutMs: number | undefined;
