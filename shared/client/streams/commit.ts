@@ -85,7 +85,8 @@ export class StreamCommit {
       setInDoubt(additions, isUnknown(error));
       throw error;
     });
-    if (!first) return void setInDoubt(additions, false);
+    setInDoubt(additions, first !== undefined);
+    if (!first) return undefined;
     const added = new Map<Addition, Added>();
     let { id } = first;
     for (const addition of additions) {
