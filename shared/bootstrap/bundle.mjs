@@ -14,6 +14,8 @@ const FOR_COMMONJS = ["coordinator/embedded/stores.js", "coordinator/testing/tes
 const KEEPS_ITS_PLACE = "coordinator/embedded/embedded.js";
 /** Tracers only understand it as CommonJS. */
 const NOT_BUNDLED = "coordinator/embedded/traced-files.cjs";
+/** Stands for the path from a chunk to dist/, until the place of the chunk is known. */
+const DIST = "holdfast-dist-folder";
 
 /** @param {string} root */
 export async function bundle(root) {
@@ -35,7 +37,7 @@ export async function bundle(root) {
 }
 
 /**
- * Lets modules find the files beside them. These modules end up in chunks directly in dist/bundle/.
+ * Lets modules find the files beside them.
  * @param {string} dist
  * @returns {import("rolldown").Plugin}
  */
@@ -43,12 +45,16 @@ function keepFiles(dist) {
   return {
     name: "keep-files",
     resolveId: (id) =>
-      path.basename(id) === path.basename(NOT_BUNDLED) ? { id: `../${NOT_BUNDLED}`, external: true } : null,
+      path.basename(id) === path.basename(NOT_BUNDLED) ? { id: `${DIST}/${NOT_BUNDLED}`, external: true } : null,
     transform(code, id) {
       const file = path.relative(dist, id).replaceAll(path.sep, "/");
       if (file === KEEPS_ITS_PLACE || !code.includes("import.meta.dirname")) return null;
-      const dirname = `(import.meta.dirname + "/../${path.posix.dirname(file)}")`;
+      const dirname = `(import.meta.dirname + "/${DIST}/${path.posix.dirname(file)}")`;
       return { code: code.replaceAll("import.meta.dirname", dirname), map: null }; // the lines stay
+    },
+    renderChunk(code, { fileName }) {
+      const toDist = path.posix.relative(path.posix.join("/bundle", path.posix.dirname(fileName)), "/");
+      return code.includes(DIST) ? { code: code.replaceAll(DIST, toDist), map: null } : null;
     },
   };
 }
