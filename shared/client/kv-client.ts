@@ -6,7 +6,6 @@ import { DEADLINE_MS_DEFAULT } from "../limits.ts";
 import { hiddenPrefix } from "../model/applications.ts";
 import type { Level, UpdateName } from "../protocol/operations.ts";
 import { Atomic } from "./atomic.ts";
-import type { AtomicRequest } from "../protocol/atomic.ts";
 import { ChangeFeed } from "./watches/change-feed.ts";
 import { countKeys, countOwnKeys, isCountOfRange } from "./count.ts";
 import type { Entry } from "./entry.ts";
@@ -46,7 +45,6 @@ import {
 import { wholeKey } from "./prefix.ts";
 import {
   type Appended,
-  type Committed,
   type Counter,
   type Found,
   present,
@@ -228,16 +226,12 @@ export class KvClient implements AsyncDisposable {
       client: this,
       wireValue: (value) => wireValue(value, this.#finder.valueBytesMax),
       message: (stream, value) => Stream.messageFor(this.#streams, stream, value),
-      commit: (request, messages, options) =>
-        messages.length === 0
-          ? this.#commit(request, options)
-          : commitWithMessages(this.#streamHost, request, messages, options),
+      commit: (request, messages, options) => {
+        if (messages.length > 0) return commitWithMessages(this.#streamHost, request, messages, options);
+        const operation = request.changes.length === 0 ? undefined : this.#ids.next();
+        return this.#run({ op: "atomic", ...request, operation }, options, toWritten);
+      },
     });
-  }
-
-  #commit(request: AtomicRequest, options: RunOptions): Promise<Committed> {
-    const operation = request.changes.length === 0 ? undefined : this.#ids.next();
-    return this.#run({ op: "atomic", ...request, operation }, options, toWritten);
   }
 
   /**
