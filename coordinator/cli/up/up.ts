@@ -8,6 +8,7 @@ import { spawn } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { UP_CLUSTER_FILE, UP_DIRECTORY } from "../../../shared/client/connection/default-cluster.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
+import { asTyped } from "../../../shared/process/command-line.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { ownVersion } from "../../../shared/process/command-line.ts";
 import { createDataDirectory } from "../../../shared/process/data-directory.ts";
@@ -49,7 +50,7 @@ const SOCKET_POLL_MS = 50;
 export async function up(given: Flags, [directory]: readonly string[]): Promise<number> {
   const flags = { ...given, clusterFile: UP_CLUSTER_FILE };
   if (flags.partner !== undefined) return await runPartner(flags);
-  process.stderr.write(deletedText(await endDeletedClusters(UP_DIRECTORY)));
+  process.stderr.write(asTyped(deletedText(await endDeletedClusters(UP_DIRECTORY))));
   if (directory !== undefined) await linkStore(directory);
   const found = await waitForCluster();
   if (found) await checkVersion(found, flags);
@@ -60,7 +61,7 @@ export async function up(given: Flags, [directory]: readonly string[]): Promise<
   for (const line of running.restarted ?? []) process.stderr.write(`${line}\n`);
   checkRedis(flags, running);
   checkGrowth(flags, running);
-  process.stderr.write(notYetText(flags, running));
+  process.stderr.write(asTyped(notYetText(flags, running)));
   return given.detach ? printRunning(flags, running, "Already running") : await attach(flags, running);
 }
 
@@ -258,7 +259,7 @@ async function run(flags: Flags): Promise<number> {
       stopping: coordinator.stopping,
     });
   } finally {
-    process.stdout.write(await othersText(await cluster.end()));
+    process.stdout.write(asTyped(await othersText(await cluster.end())));
   }
 }
 
