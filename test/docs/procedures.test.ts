@@ -94,8 +94,9 @@ describe("one cluster", () => {
     const entries = ["queues:default", "~db1:views"].map((key) => ({ key, value: { base64 } }));
     fs.writeFileSync(path.join(terminal.folder, "damaged.json"), JSON.stringify(entries));
     await terminal.shell("holdfast import damaged.json");
-    expect(await terminal.shell(list)).toContain("2 candidates");
-    expect((await terminal.shell(convert)).match(/^Converted to a collection/gm)).toHaveLength(2);
+    expect((await terminal.shell(list)).match(/^list /gm)).toHaveLength(2);
+    await terminal.shell(convert);
+    expect(await terminal.shell(list)).not.toMatch(/^list /m);
   });
 
   test("failures.md: an empty node replaces a dead one", async () => {
