@@ -46,6 +46,7 @@ export class Contract {
   complaints({ method, path, status, headers, bytes }: Exchange): string[] {
     const type = headers.get("content-type")?.split(";")[0] ?? "";
     const operation = this.#operation(method, path);
+    if (!operation && method === "HEAD") return bytes.length === 0 ? [] : ["a HEAD with a body"];
     if (!operation)
       return type === "application/problem+json" ? this.#judge("Problem", bytes) : [`undocumented ${method} ${path}`];
     const answer = operation.responses[String(status)] ?? operation.responses["default"];
