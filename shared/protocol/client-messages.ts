@@ -202,7 +202,7 @@ export interface WriteAnswer extends Ok {
   readonly ttlMs?: number;
   /** For `append`: the length of the whole value. */
   readonly bytes?: number;
-  /** For `atomic` with adds: the id of the first message of the first one. */
+  /** For `atomic` with adds: the id of the first one's first message. A retry may lack it. */
   readonly firstId?: number;
 }
 

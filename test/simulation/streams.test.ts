@@ -5,7 +5,7 @@ import { headKey, messageKey } from "../../shared/model/stream.ts";
 import { StreamSource } from "../../shared/client/streams/source.ts";
 import { KvError } from "../../shared/errors.ts";
 import { WATCH_SIBLINGS_BYTES_MAX } from "../../shared/limits.ts";
-import { withClient } from "./scripts/client-library.ts";
+import { outcomeOf, withClient } from "./scripts/client-library.ts";
 import { FIRST, ScriptedCluster } from "./scripts/script.ts";
 import { sleep } from "./workloads/application.ts";
 import { libraryClient } from "./workloads/library-client.ts";
@@ -161,6 +161,30 @@ test("an add whose response is lost is looked up again if a quorum is briefly mi
     return { ...(await kv.stream(STREAM).add("second", { timeoutMs: 600 })), reads: read.mock.calls.length };
   });
   expect(added).toEqual({ id: 2, reads: 2 });
+});
+
+test.each([
+  ["a commit with another key succeeds", true, "ok"],
+  ["an add is unknown", false, "unknown"],
+])("if its messages have expired by the failover, %s, without a wait", async (_what, hasKey, expected) => {
+  const cluster = new ScriptedCluster(1, new Set(), {});
+  const { timers } = cluster.world;
+  cluster.startStandby();
+  await withClient(cluster, async (kv) => {
+    await using other = clientOf(cluster, "other");
+    const stream = kv.stream(STREAM, { ttlMs: 50 });
+    await other.get("connected");
+    cluster.drop(({ from, to }) => from === FIRST && to === "client");
+    const adding = hasKey ? kv.atomic().put("order", "1").add(stream, 1).commit() : stream.add(1);
+    const outcome = adding.then(() => "ok", outcomeOf);
+    await sleep(100);
+    await other.stream(STREAM, { ttlMs: 50 }).add(2);
+    await sleep(100);
+    cluster.world.crashCoordinator(FIRST);
+    const crashedAtMs = timers.now;
+    expect(await outcome).toBe(expected);
+    expect(timers.now - crashedAtMs).toBeLessThan(5_000);
+  });
 });
 
 test.each([

@@ -211,17 +211,16 @@ export class LeaderTransaction implements Ticking {
     if (own) return this.#committedBefore(originOf(own[1]), found);
     if (written.some(([key, result]) => isOlder(this.#epoch, key, result, earliest))) return undefined;
     const text = "all keys were written since, so it is unknown whether the first attempt committed";
-    return failed(new KvError("TIMEOUT", text));
+    // S3: the writer of a stream retries until it gets this answer.
+    return failed(new KvError("TIMEOUT", text, changes.some(isAdd) ? { final: true } : {}));
   }
 
   /** The ids of its messages follow from the head, unless that was written since (S3). */
   #committedBefore(version: Version, found: ReadonlyMap<string, ReadResult>): WriteOutcome {
     const { changes, operation } = this.operation;
     const key = changes.find(isAdd)?.key;
-    if (key === undefined) return { type: "written", version };
-    const head = found.get(key) as ReadResult;
-    if (head.operation !== operation)
-      return failed(new KvError("TIMEOUT", "it was committed, but the ids of its messages are not known any more"));
+    const head = key === undefined ? undefined : found.get(key);
+    if (key === undefined || head?.operation !== operation) return { type: "written", version };
     return { type: "written", version, answer: { firstId: Number(head.value) - messageCount(changes, key) + 1 } };
   }
 

@@ -11,11 +11,11 @@ import { sleep } from "../../process/timers.ts";
 import type { AtomicRequest } from "../../protocol/atomic.ts";
 import type { Committed } from "../results.ts";
 import { conflictingKey } from "../requests/retry-conflicts.ts";
-import { retryTransient } from "../requests/retry-transient.ts";
+import { isFinal, retryTransient } from "../requests/retry-transient.ts";
 import { type Doubt, isAboutKey } from "../requests/retry.ts";
 import { encodeChunks, type NewMessage, randomId } from "./format.ts";
 import { checkIsLock } from "./lock.ts";
-import { lookUp } from "./look-up.ts";
+import { type Finding, lookUp } from "./look-up.ts";
 import { numberHere } from "./number-here.ts";
 import type { StreamStore } from "./store.ts";
 
@@ -31,8 +31,8 @@ export interface Addition extends AtomicRequest {
 }
 
 export interface Added extends Committed {
-  /** The id of its first message in the first stream. */
-  readonly id: number;
+  /** The id of its first message in the first stream. Undefined if that has expired since (S3). */
+  readonly id: number | undefined;
 }
 
 /** One try to commit a batch. If it is known to have failed, the next one gets another id. */
@@ -91,7 +91,7 @@ export class StreamCommit {
     let { id } = first;
     for (const addition of additions) {
       added.set(addition, { id, version: first.version });
-      id += this.#countIn(addition.messages);
+      id &&= id + this.#countIn(addition.messages);
     }
     return added;
   }
@@ -139,15 +139,28 @@ export class StreamCommit {
       const resolve = (): Promise<Added | undefined> => this.#resolve(attempt, doubt, shouldResend);
       const retry = { pauseMs: RETRY_MS, deadlineAtMs: monotonicMs() + this.#timeoutMs };
       const added = await retryTransient(resolve, retry).catch((last: unknown) => {
+        if (isUnknown(last) && isFinal(last)) throw untraceable();
         throw last instanceof KvError && isAboutKey(last) ? last : error;
       });
       return added ?? (await this.#interrupted(error));
     }
   }
 
-  async #request({ id, request, firstId }: Attempt, doubt: Doubt): Promise<Added> {
-    const answer = await this.#store.commit({ ...request, operation: id }, { timeoutMs: this.#timeoutMs, doubt });
-    return { version: answer.version, id: firstId ?? (answer.firstId as number) };
+  async #request(attempt: Attempt, doubt: Doubt): Promise<Added> {
+    const request = { ...attempt.request, operation: attempt.id };
+    const { version, firstId = attempt.firstId } = await this.#store.commit(request, {
+      timeoutMs: this.#timeoutMs,
+      doubt,
+    });
+    if (firstId !== undefined) return { version, id: firstId };
+    // A retry has found the commit by another key. It has succeeded, whatever the lookup says.
+    const found = await this.#lookUp(attempt, doubt).catch(() => undefined);
+    return { version, id: typeof found === "object" ? found.id : undefined };
+  }
+
+  #lookUp({ id, count }: Attempt, doubt: Doubt): Promise<Finding> {
+    const lost = { id, count, stream: this.#streams[0] as string, after: doubt.first?.after ?? "" };
+    return lookUp(this.#store, lost, this.#timeoutMs);
   }
 
   /**
@@ -156,10 +169,9 @@ export class StreamCommit {
    * @throws if the outcome stays unknown, or the leader has refused it because of a key's value
    */
   async #resolve(attempt: Attempt, doubt: Doubt, shouldResend: () => boolean): Promise<Added | undefined> {
-    const lost = { id: attempt.id, stream: this.#streams[0] as string, after: doubt.first?.after ?? "" };
-    const found = await lookUp(this.#store, lost, this.#timeoutMs);
+    const found = await this.#lookUp(attempt, doubt);
     if (found === "absent") return undefined;
-    if (found !== "unclear") return { version: found.version, id: found.lastId - attempt.count + 1 };
+    if (found !== "unclear") return found;
     if (!shouldResend()) throw new Error("it is too late for a retry");
     return await this.#request(attempt, doubt);
   }
@@ -190,6 +202,11 @@ export class StreamCommit {
       throw new KvError("NO_QUORUM", "the cluster did not answer in time; nothing was changed", { last: error.code });
     await sleep(RETRY_MS);
   }
+}
+
+function untraceable(): KvError {
+  const cause = "the response was lost, and the stream has no older message left to compare with";
+  return new KvError("TIMEOUT", `${cause}, so it is unknown whether the add was applied`, { final: true });
 }
 
 function setInDoubt(additions: readonly Addition[], isInDoubt: boolean): void {

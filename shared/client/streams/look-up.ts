@@ -17,18 +17,21 @@ export interface LostCommit {
   readonly id: string;
   /** Any of its streams. */
   readonly stream: string;
+  /** Its messages in that stream. */
+  readonly count: number;
   /** A version that the leader had issued before the commit was sent. */
   readonly after: string;
 }
 
 /**
+ * Its version and its first id, if it has committed.
  * `absent`: it has not committed, and never will. `unclear`: no older chunk is left to show that,
  * because the stream is new, or its messages have expired or were deleted.
  */
-export type Finding = { readonly version: string; readonly lastId: number } | "absent" | "unclear";
+export type Finding = { readonly version: string; readonly id: number } | "absent" | "unclear";
 
 export async function lookUp(store: StreamStore, lost: LostCommit, timeoutMs: number): Promise<Finding> {
-  const { id, stream, after } = lost;
+  const { id, stream, count, after } = lost;
   const options = { consistency: "quorum", timeoutMs } as const;
   await fence(store, stream, timeoutMs);
   let lastId = headOf(stream, await store.client.get(headKey(stream), options));
@@ -36,7 +39,7 @@ export async function lookUp(store: StreamStore, lost: LostCommit, timeoutMs: nu
     const { key, version } = entry;
     const chunk = decodeChunk(entry);
     if (chunk instanceof KvError || lastIdOf(key) !== lastId) break;
-    if (isSameCommit(chunk.commit, id)) return { version, lastId };
+    if (isSameCommit(chunk.commit, id)) return { version, id: lastId - count + 1 };
     // A scan is no snapshot, but a deletion takes this chunk before the later ones (S7).
     if (compare(parsePair(version) ?? ZERO, parsePair(after) ?? ZERO) <= 0)
       return (await store.client.get(key, options))?.version === version ? "absent" : "unclear";

@@ -79,6 +79,7 @@ export class Stream<Input = unknown, Output = Input> {
     const { streams } = this.#host;
     this.#host.checkIsOpen();
     const { id } = await streams.writers.add(NO_CHANGES, [Stream.messageFor(streams, this, value)], options);
+    if (id === undefined) throw new KvError("TIMEOUT", "the message was added, but its id could not be looked up");
     return { id };
   }
 

@@ -324,7 +324,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
   ],
   "shared/client/streams/commit.ts": [
     ["S2", "checks.push({ key: lockKey(stream), version: null })", "undefined"],
-    ["S3", "const found = await lookUp(", "return undefined;"],
+    ["S3", 'if (found === "absent")', "return undefined;"],
     ["S3-deleted", "if (!shouldResend())", "return undefined;"],
   ],
   "shared/client/streams/look-up.ts": [["S3-fence", "await <<fence(store, stream, timeoutMs)>>", "undefined"]],

@@ -3,6 +3,7 @@
 import type { KvClient } from "../../../shared/client/client.ts";
 import { headKey, messageKey } from "../../../shared/model/stream.ts";
 import { CLIENT_INTERNALS } from "../../../shared/client/connection/client-internals.ts";
+import { isFinal } from "../../../shared/client/requests/retry-transient.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { type Application, type ApplicationContext, sleep } from "./application.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
@@ -86,7 +87,8 @@ export class StreamUsers implements Application {
     } catch (error) {
       if (!(error instanceof KvError)) throw error;
       if (error.code === "CONDITION_FAILED") this.violation ??= `S2: contention has failed the add of ${text}`;
-      const gaveUp = error.outcome === "unknown" || error.details["last"] !== undefined;
+      // S3: in a stream that is still new, waiting would not help.
+      const gaveUp = !isFinal(error) && (error.outcome === "unknown" || error.details["last"] !== undefined);
       const isEarly = this.#world.timers.now - sentAtMs < (CLIENT_INTERNALS.get(kv)?.timeoutMs ?? 0) / 2;
       if (gaveUp && isEarly && !signal) this.violation ??= `the add of ${text} gave up early: ${error.message}`;
       sent.outcome = error.outcome;
