@@ -98,12 +98,19 @@ test("it holds programs, library and types, and neither sources, tests nor anyth
   for (const file of ["README.md", "LICENSE", "SECURITY.md"]) expect(existsSync(path.join(installed, file))).toBe(true);
   const all = readdirSync(installed, { recursive: true, encoding: "utf8" });
   const foreign = all.filter((file) =>
-    /(?:^|\/)(?:test|\.git|node_modules)(?:\/|$)|\.map$|(?<!\.d)\.ts$|tsconfig/.test(file),
+    /(?:^|\/)(?:test|\.git|node_modules)(?:\/|$)|^(?!dist\/bundle\/).*\.map$|(?<!\.d)\.ts$|tsconfig/.test(file),
   );
   expect(foreign).toEqual([]);
   expect(all).toContain("dist/coordinator/http/console/static/index.html");
   // It compiles its WebAssembly module when it is loaded.
   run(process.execPath, [path.join(installed, "dist/coordinator/redis/lua/vm.js")], project);
+});
+
+test("with source maps, a stack trace names the modules of the bundle", () => {
+  const code = 'await (await import("holdfast")).connect([]).catch(({ stack }) => console.log(stack));';
+  const stack = run(process.execPath, ["--enable-source-maps", "--input-type=module", "--eval", code], project);
+  expect(stack).toContain(path.join("holdfast", "dist", "shared", "client"));
+  expect(stack).not.toContain("bundle");
 });
 
 test("it has the licence notices of all that is compiled into the Lua module", () => {
@@ -302,7 +309,7 @@ export const all = connect("127.0.0.1:7401").then(adapters);
 test("the types of the client need no TypeScript 5.6", () => {
   const folder = path.join(project, "node_modules", "holdfast", "dist", "shared", "client");
   const files = readdirSync(folder, { recursive: true, encoding: "utf8" }).filter((file) => file.endsWith(".d.ts"));
-  expect(files).toContain("live.d.ts");
+  expect(files).toContain("watches/live.d.ts");
   const isNew = (file: string): boolean =>
     /\b(?:Map|Set|Array)Iterator</.test(readFileSync(path.join(folder, file), "utf8"));
   expect(files.filter(isNew)).toEqual([]);
