@@ -33,6 +33,9 @@ function makeTree(options: { packages: boolean } = { packages: true }): string {
   const tree = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-bootstrap-"));
   trees.push(tree);
   for (const file of COPIED) fs.copyFileSync(path.join(ROOT, file), path.join(tree, file));
+  // It has no library to bundle.
+  const manifest = JSON.parse(fs.readFileSync(path.join(ROOT, "package.json"), "utf8")) as object;
+  write(tree, "package.json", JSON.stringify({ ...manifest, exports: undefined }));
   fs.cpSync(path.join(ROOT, "shared/bootstrap"), path.join(tree, "shared/bootstrap"), { recursive: true });
   write(tree, "shared/greet.ts", "export const greet = (name: string): string => `hello ${name}`;\n");
   write(tree, "coordinator/main.ts", MAIN);
