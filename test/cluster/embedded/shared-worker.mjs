@@ -23,7 +23,7 @@ const WRITES = {
     await commit.commit();
   },
 };
-const PAUSE_MS = { count: 20, message: 200, job: 200 };
+const PAUSE_MS = { count: 80, message: 300, job: 500 };
 
 let ending;
 for (const signal of ["SIGTERM", "SIGINT"]) process.on(signal, () => (ending = signal));
