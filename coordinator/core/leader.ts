@@ -420,6 +420,7 @@ export class Leader {
     const message = { op: "adopt", cluster, node, incarnation, seed, epoch: this.epoch.number };
     const answer = yield* wait(this.#host.links.to(address).call(message, ADOPT_TIMEOUT_MS));
     if (answer["status"] !== "ok") return notAdded(address, answer);
+    this.#host.voters.recordAddress(node, address); // V6: a removed node may have had this id
     // While not all nodes have a zone, followZones waits for that.
     return hasZones(this.state.members) && zone !== undefined ? { incarnation, zone } : { incarnation };
   }

@@ -51,6 +51,22 @@ export const ADDRESS_SCRIPTS: Scripts = {
     withRule: "leader",
     withoutRule: "waiting",
   },
+  "V6-replaced": {
+    run(cluster) {
+      const { world } = cluster;
+      cluster.startStandby();
+      cluster.delay(50, sentBy(A)); // so the campaign finds C
+      cluster.failOver();
+      world.crashNode(C);
+      world.addNode(ELSEWHERE);
+      world.runFor(100);
+      cluster.must({ op: "join", node: "C", address: ELSEWHERE });
+      world.runFor(5_000);
+      return world.leader?.core?.state?.voters.find(({ id }) => id === "C")?.address ?? "no voter";
+    },
+    withRule: ELSEWHERE,
+    withoutRule: "no voter",
+  },
   "V6-sender": {
     run(cluster) {
       const { world } = cluster;
