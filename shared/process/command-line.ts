@@ -51,12 +51,12 @@ const IS_GLOBAL = import.meta.url.includes("/lib/node_modules/holdfast/");
 
 /**
  * Our texts name the programs as one starts them in a clone: `./runtime up`. In an installed
- * package that is `npx holdfast up`, and Windows needs `node runtime up`. The client library
- * cannot tell how it was installed, so its errors say `npx holdfast up`. Call this where such a
- * text is printed, but not for values of users.
+ * package that is `npx holdfast up`, and Windows needs `node runtime up`. Errors that reach an
+ * application are not converted, so they say `npx holdfast up`. Call this where such a text is
+ * printed, but not for values of users.
  */
 export function asTyped(text: string): string {
-  const inClone = text.replaceAll(/\bnpx holdfast(?= )/g, "./runtime");
+  const inClone = text.replaceAll(/\bnpx holdfast(?= )/g, "./runtime").replaceAll("npx holdfast-node", "./node_server");
   if (!IS_PACKAGE) return IS_WINDOWS ? inClone.replaceAll(/\.\/(?=(?:runtime|node_server)\b)/g, "node ") : inClone;
   const holdfast = IS_GLOBAL ? "holdfast" : "npx holdfast";
   return inClone

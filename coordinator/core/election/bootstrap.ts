@@ -109,7 +109,7 @@ export function* handshake(links: Links, address: string): Coroutine<NodeIdentit
     const port = address.slice(address.lastIndexOf(":") + 1);
     return new KvError(
       "NODE_UNREACHABLE",
-      `no storage node answers at ${address}; start one with ./node_server ${port}, or check its --host and --advertise`,
+      `no storage node answers at ${address}; start one with npx holdfast-node ${port}, or check its --host and --advertise`,
     );
   }
   if (answer["role"] !== "node") return new KvError("BAD_REQUEST", `${address} is a coordinator, not a storage node`);
@@ -126,6 +126,6 @@ export function notAdded(address: string, { code, message }: Readonly<Record<str
 export function belongsToOtherCluster(address: string, cluster: string): KvError {
   return new KvError(
     "NODE_TAKEN",
-    `the node at ${address} belongs to another cluster (${cluster}). Start it with an empty --data-dir, or use that cluster with ./runtime --join ${address}`,
+    `the node at ${address} belongs to another cluster (${cluster}). Start it with an empty --data-dir, or use that cluster with npx holdfast --join ${address}`,
   );
 }

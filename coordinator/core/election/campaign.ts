@@ -286,8 +286,8 @@ function explainBlankNodes(
 ): { readonly because?: string } {
   if (addresses.length === 0 || !addresses.every((address) => blank.has(address))) return {};
   const next = someDataLeft
-    ? "If that data is lost, continue with the rest: ./runtime recover --unsafe"
-    : "To start over with an empty cluster, stop this coordinator and delete data/cluster.json (for ./runtime up: data/up/cluster.json)";
+    ? "If that data is lost, continue with the rest: npx holdfast recover --unsafe"
+    : "To start over with an empty cluster, stop this coordinator and delete data/cluster.json (for npx holdfast up: data/up/cluster.json)";
   const because = `the nodes at ${addresses.join(", ")} have no data. Start them with their old data directories. ${next}`;
   return { because };
 }

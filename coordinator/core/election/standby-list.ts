@@ -56,7 +56,7 @@ export class StandbyList {
   /** The error of a handover for which no standby could be asked. */
   noSuccessor(): KvError {
     const unverified = this.#connected.find(({ isReachable }) => !isReachable);
-    const none = "no standby answers. If none runs, start one with ./runtime serve --join …";
+    const none = "no standby answers. If none runs, start one with npx holdfast serve --join …";
     return new KvError("NO_STANDBY", unverified ? unreachableText(unverified) : none);
   }
 

@@ -401,16 +401,16 @@ export function notLeading(
   leaderHttp: string | undefined,
 ): KvError {
   if (role === "new") {
-    const text = "the cluster has no nodes yet; start one with ./node_server 5001, then type: addnode A 5001";
+    const text = "the cluster has no nodes yet; start one with npx holdfast-node 5001, then type: addnode A 5001";
     return new KvError("NO_CLUSTER", text);
   }
   if (leader !== undefined) {
-    const text = `this coordinator does not lead; connect to the leader: ./runtime shell --connect ${leader}`;
+    const text = `this coordinator does not lead; connect to the leader: npx holdfast shell --connect ${leader}`;
     return new KvError("NOT_LEADER", text, { leader, ...(leaderHttp !== undefined && { leaderHttp }) });
   }
   if (role === "standby") return new KvError("NO_LEADER", "another coordinator is taking over; try again in a moment");
   if (because !== undefined) return new KvError("NO_LEADER", `waiting: ${because}`);
   const names = missing.map(({ id, address }) => `${id} (${address})`).join(", ");
   const who = names === "" ? `no answer at ${asked.join(", ")}` : `no answer from ${names}`;
-  return new KvError("NO_LEADER", `waiting for a majority of the voters; ${who}: start them with ./node_server`);
+  return new KvError("NO_LEADER", `waiting for a majority of the voters; ${who}: start them with npx holdfast-node`);
 }

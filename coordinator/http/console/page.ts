@@ -69,7 +69,7 @@ export function consoleRoutes(backend: Backend, streams: ConsoleStreams, { start
       refusals: [400, 503],
       handle: async () => {
         await backend.call<"ops">({ op: "ops" }); // fails if this coordinator does not lead
-        if (!startNode) throw new KvError("BAD_REQUEST", "the leader was not started with ./runtime up");
+        if (!startNode) throw new KvError("BAD_REQUEST", "the leader was not started with npx holdfast up");
         return { id: await startNode() };
       },
     },
