@@ -14,7 +14,7 @@ import { defineConfig, type TestProjectInlineConfiguration, type ViteUserConfig 
 import { transform } from "./test/simulation/mutants/transform.ts";
 import { LongestFirst } from "./test/support/runner/sequencer.ts";
 import { SkipReporter } from "./test/support/runner/skips.ts";
-import { readTests, suitesOf } from "./test/support/runner/suites.ts";
+import { readTests, suitesOf, varyingInLongRuns } from "./test/support/runner/suites.ts";
 
 const long = process.env["HOLDFAST_LONG"] === "1";
 const TIMED = long
@@ -25,7 +25,6 @@ const SETUP = "test/support/runner/setup.ts";
 const cores = os.availableParallelism();
 /** More workers would only wait for a few long files. */
 const WORKERS_MAX = 8;
-const { inProcess, smoke, rest } = suitesOf(readTests(import.meta.dirname));
 
 /** With `extends`, vitest would run this file, and read all tests, again for each project. */
 function project(name: string, include: string[], options: ViteUserConfig["test"]): TestProjectInlineConfiguration {
@@ -57,21 +56,26 @@ function project(name: string, include: string[], options: ViteUserConfig["test"
   };
 }
 
-const timed = rest.filter((file) => TIMED.test(file));
-const ownProcess = rest.filter((file) => OWN_PROCESS.test(file));
-const other = rest.filter((file) => !TIMED.test(file) && !OWN_PROCESS.test(file));
+function projects(mode: string): TestProjectInlineConfiguration[] {
+  const files = readTests(import.meta.dirname);
+  const { inProcess, smoke, rest } = suitesOf(mode === "varying" ? varyingInLongRuns(files) : files);
+  const timed = rest.filter((file) => TIMED.test(file));
+  const ownProcess = rest.filter((file) => OWN_PROCESS.test(file));
+  const other = rest.filter((file) => !TIMED.test(file) && !OWN_PROCESS.test(file));
+  return [
+    project("quick-in-process", inProcess, { setupFiles: [SETUP, "test/support/runner/no-processes.ts"] }),
+    project("quick-smoke", smoke, { env: { PATH: "" } }),
+    project("timed", timed, { maxWorkers: long ? 1 : 2, sequence: { groupOrder: 1 } }),
+    project("own-process", ownProcess, { isolate: true }),
+    project("other", other, {}),
+  ];
+}
 
-export default defineConfig({
+export default defineConfig(({ mode }) => ({
   test: {
     passWithNoTests: true,
     reporters: [new SkipReporter(), "default"],
     sequence: { sequencer: LongestFirst },
-    projects: [
-      project("quick-in-process", inProcess, { setupFiles: [SETUP, "test/support/runner/no-processes.ts"] }),
-      project("quick-smoke", smoke, { env: { PATH: "" } }),
-      project("timed", timed, { maxWorkers: long ? 1 : 2, sequence: { groupOrder: 1 } }),
-      project("own-process", ownProcess, { isolate: true }),
-      project("other", other, {}),
-    ],
+    projects: projects(mode),
   },
-});
+}));

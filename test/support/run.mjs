@@ -26,7 +26,7 @@ const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 const RUNNERS = ["simulation", "chaos", "bench", "bullmq-suite"];
 
 /** For `npm test`, `test:all` and `test:long`. The projects are in vitest.config.ts. */
-const SUITES = { quick: ["--project=quick-*"], rest: ["--project=!quick-*"], long: [] };
+const SUITES = { quick: ["--project=quick-*"], rest: ["--project=!quick-*"], long: ["--mode=varying"] };
 
 /** The default of `versions`. */
 const VERSIONS = ["26", "24"];

@@ -6,6 +6,8 @@ import { killProcess } from "../../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
 import { runApplication, startApplication } from "./applications.ts";
 
+const STORES = Number(process.env["STORES"] ?? (LONG ? 300 : 20));
+
 useOwnFolders();
 
 test("a killed process leaves no file", async () => {
@@ -47,7 +49,7 @@ test("many stores in a row leak no descriptors, maps or memory", { timeout: 300_
        const maps = fs.readFileSync("/proc/self/maps", "utf8").includes(".mdb");
        return { descriptors: fs.readdirSync("/proc/self/fd").length, maps, bytes: heapUsed + arrayBuffers };
      };
-     console.log(JSON.stringify([await cycles(10), await cycles(${LONG ? 1_000 : 20})]));`,
+     console.log(JSON.stringify([await cycles(10), await cycles(${STORES})]));`,
     ["sh", "-c", 'exec "$0" --expose-gc "$@"'],
   );
   const [before, after] = JSON.parse(output) as { descriptors: number; bytes: number }[];

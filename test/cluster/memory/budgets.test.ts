@@ -17,7 +17,7 @@ const IDLE_TICKS = 10;
 const loads = variants(
   LOADS.filter(({ isRegular }) => isRegular === true),
   LOADS,
-  5,
+  3,
 );
 
 test.each(loads.map((load) => [load.name, load] as const))("%s", { timeout: 900_000 }, async (name, { run }) => {

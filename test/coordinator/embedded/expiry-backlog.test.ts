@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "vitest";
 import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
-import { longTest } from "../../support/long.ts";
+import { longTest, variants } from "../../support/long.ts";
 import { freePort } from "../../support/ports.ts";
 import { data, opened, useDataDirectories } from "./folders.ts";
 
@@ -67,11 +67,13 @@ async function expectExpiryKeepsUp(name: string, prefix: string, share: number):
   expect(lateMs).toBeLessThan(LATE_MS_MAX);
 }
 
-for (const [name, prefix, share] of [
+const LOADS = [
   ["half of the highest rate", "session:", 0.5],
   ["the highest rate", "session:", Infinity],
   ["the highest rate in one partition", "feed~", Infinity],
-] as const)
+] as const;
+
+for (const [name, prefix, share] of variants([], LOADS, 1))
   longTest(`at ${name}, no put is refused, and expiry is less than a minute late`, () =>
     expectExpiryKeepsUp(name, prefix, share),
   );

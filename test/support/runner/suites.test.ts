@@ -4,7 +4,7 @@ import { readdirSync } from "node:fs";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
-import { SLOW, suitesOf } from "./suites.ts";
+import { SLOW, suitesOf, varyingInLongRuns } from "./suites.ts";
 
 const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
 
@@ -44,4 +44,15 @@ test("a file that can start a process or skip a test is left to test:all, unless
     smoke: ["test/smoke/port.test.ts"],
     rest: ["starts", "browser", "skip-if", "run-if", "skips"].map((name) => `test/${name}.test.ts`),
   });
+});
+
+test("test:long leaves out the tests that would only repeat their usual run", () => {
+  const texts = {
+    "test/between.ts": 'import "./support/long.ts";',
+    "test/long.test.ts": 'import "./between.ts";',
+    "test/random.test.ts": 'import fc from "fast-check";',
+    "test/same.test.ts": 'import { test } from "vitest";',
+  };
+  const files = varyingInLongRuns(Object.entries(texts).map(([file, text]) => ({ path: file, text })));
+  expect(suitesOf(files).inProcess).toEqual(["test/long.test.ts", "test/random.test.ts"]);
 });

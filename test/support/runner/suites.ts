@@ -3,11 +3,14 @@
 // `npm test` needs nothing but Node.js, skips nothing, and is quick. So it leaves out each file
 // that can start a process or skip a test, by itself or through the files of test/ that it imports.
 // It also leaves out the files in `SLOW`. Its only tests with processes are those in test/smoke/.
+//
+// `npm run test:long` takes the files of both that do something else in it.
 import { readdirSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { codeOnly, importsOf, type SourceFile } from "../source-text.ts";
 
 const STARTERS = ["node:child_process", "playwright-core"];
+const VARYING = ["test/support/long.ts", "test/support/seed.ts", "fast-check"];
 const SKIPS = /\.(?:skipIf|runIf)\(|\b(?:test|describe)\.skip\b|(?<![.#\w])skip\(/;
 /** Each computes for five seconds or more. Together they would double the time of `npm test`. */
 export const SLOW = [
@@ -80,10 +83,20 @@ export function suitesOf(files: readonly SourceFile[]): Suites {
   return suites;
 }
 
+/** Leaves out the tests that have no long variant and use no seed, even through their imports. */
+export function varyingInLongRuns(files: readonly SourceFile[]): SourceFile[] {
+  const varying = withImporters(VARYING, files);
+  return files.filter((file) => varying.has(file.path) || !file.path.endsWith(".test.ts"));
+}
+
 function startingOrSkipping(files: readonly SourceFile[]): Set<string> {
-  const imports = files.map((file) => ({ file: file.path, targets: importsOf(file).map(({ target }) => target) }));
   const skipping = files.filter(({ text }) => SKIPS.test(text) && SKIPS.test(codeOnly(text)));
-  const found = new Set([...STARTERS, ...skipping.map((file) => file.path)]);
+  return withImporters([...STARTERS, ...skipping.map((file) => file.path)], files);
+}
+
+function withImporters(modules: readonly string[], files: readonly SourceFile[]): Set<string> {
+  const imports = files.map((file) => ({ file: file.path, targets: importsOf(file).map(({ target }) => target) }));
+  const found = new Set(modules);
   // Iterating over a set also visits the members that are added meanwhile.
   for (const member of found) for (const { file, targets } of imports) if (targets.includes(member)) found.add(file);
   return found;

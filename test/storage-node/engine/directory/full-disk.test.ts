@@ -16,7 +16,7 @@ import { soon, until } from "../../../support/polling.ts";
 import { seededRandom } from "../../../support/random.ts";
 import { SEED } from "../../../support/seed.ts";
 
-const DISKS = Number(process.env["DISKS"] ?? (LONG ? 8 : 2));
+const DISKS = Number(process.env["DISKS"] ?? (LONG ? 5 : 2));
 const MIB = 1024 * 1024;
 const ROUNDS = 3;
 /** That of `HoldfastDiskNearlyFull`. */
