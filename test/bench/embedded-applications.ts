@@ -37,7 +37,8 @@ const IN_MEMORY = `const { open } = await import(process.argv[2]);
   for (let count = 0; count < ${IN_MEMORY_STORES}; count++) await cycle();
   ms = (performance.now() - began) / ${IN_MEMORY_STORES};`;
 
-const ENDINGS = ["closed when idle", "killed under load"] as const;
+/** Only the first `open` of a day checks the whole table. */
+const ENDINGS = ["closed when idle", "closed when idle, and opened since", "killed under load"] as const;
 type Ending = (typeof ENDINGS)[number];
 
 /** The time includes loading the library, and not the start of Node.js. */
@@ -143,6 +144,8 @@ export class EmbeddedApplications implements AsyncDisposable {
     this.#copy("killed under load", "closed when idle");
     const rest = `await new Promise((resolve) => setTimeout(resolve, ${REST_MS}));`;
     await kill(await this.#start(`${REOPEN} ${rest} await kv.close();`, "closed when idle"));
+    this.#copy("closed when idle", "closed when idle, and opened since");
+    await kill(await this.#start(`${REOPEN} await kv.close();`, "closed when idle, and opened since"));
   }
 
   /** After a kill, `open` replays the log. So each start gets a new copy. */
