@@ -5,9 +5,8 @@
 // opens and when it closes. That is a lower bound: only durable records count, and a log never
 // shrinks. So a file that is outdated, damaged or missing can miss a loss, but never invents one.
 
-import { readFileSync } from "node:fs";
 import path from "node:path";
-import { OLD_POSITION_FILE, POSITION_FILE } from "../../shared/process/data-directory.ts";
+import { fieldsInFile, OLD_POSITION_FILE, POSITION_FILE } from "../../shared/process/data-directory.ts";
 import { type CheckLog, DamagedLogError } from "../../storage-node/engine/wal/recovery.ts";
 import { replaceFile } from "../server/state-files.ts";
 
@@ -34,7 +33,7 @@ export function recordPosition(node: string, position: number): void {
 export function logCheck(node: string): CheckLog {
   return ({ position, lacksCheckpointBatch }) => {
     const showsLoss = (file: string): boolean => {
-      const { format, incarnation, position: recorded } = fieldsOf(file);
+      const { format, incarnation, position: recorded } = fieldsInFile(file);
       // A cluster may have rebuilt the node since then, with a new log.
       if (format !== 1 || typeof recorded !== "number" || incarnation !== incarnationOf(node)) return false;
       return position < recorded || lacksCheckpointBatch;
@@ -65,14 +64,5 @@ function beside(node: string, name: string): string {
 }
 
 function incarnationOf(node: string): unknown {
-  return fieldsOf(path.join(node, "format.json"))["incarnation"];
-}
-
-/** None if the file is missing or damaged. */
-function fieldsOf(file: string): Readonly<Record<string, unknown>> {
-  try {
-    return { ...(JSON.parse(readFileSync(file, "utf8")) as object) };
-  } catch {
-    return {};
-  }
+  return fieldsInFile(path.join(node, "format.json"))["incarnation"];
 }

@@ -15,6 +15,7 @@ import { monotonicMs } from "../../shared/process/clock.ts";
 import {
   createDataDirectory,
   EMBEDDED_MARKER,
+  identityOf,
   OLD_POSITION_FILE,
   PORT_FILE,
   POSITION_FILE,
@@ -171,15 +172,6 @@ function missingData(store: string): Error {
 
 function namesIn(directory: string): string[] {
   return existsSync(directory) ? readdirSync(directory).sort() : [];
-}
-
-function identityOf(directory: string): string | undefined {
-  try {
-    const { dev, ino } = statSync(directory, { bigint: true });
-    return `${dev}:${ino}`;
-  } catch {
-    return undefined;
-  }
 }
 
 export function diskIsFull(directory: string): KvError {

@@ -139,7 +139,7 @@ function begin(reply: FastifyReply, following: Following): ServerResponse {
 
 function send(output: ServerResponse, line: RawAnswer, following: Following, resetId: string): void {
   if (output.writableEnded) return; // by a server that is closing
-  const { changes = [], reset, start, cursor = start, timeline } = line as unknown as WatchAnswer;
+  const { changes = [], reset, start, cursor = start, timeline } = line as Partial<WatchAnswer>;
   const events = [
     ...(reset === true ? [`id: ${resetId}\nevent: reset\ndata: {}\n\n`] : []),
     ...changes.map((change) => `data: ${JSON.stringify(change)}\n\n`),

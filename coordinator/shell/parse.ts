@@ -7,6 +7,7 @@
 // Usage errors are reported here with a suggestion, before anything is sent to the cluster.
 
 import { assert } from "../../shared/assert.ts";
+import { jsonIn } from "../../shared/json.ts";
 import { KEY_BYTES_MAX, REPLICAS_MAX } from "../../shared/limits.ts";
 import { LEVELS } from "../../shared/protocol/operations.ts";
 import { checkName } from "../../shared/model/applications.ts";
@@ -450,17 +451,8 @@ export function quoteWord(text: string): string {
  */
 export function withJsonQuoted(line: string): string | undefined {
   const [, before = "", json = "", after = ""] = /^([^"'\\]*?\s)([{[].*["'].*[}\]])(\s.*)?$/s.exec(line) ?? [];
-  if (!isJson(json)) return undefined;
+  if (jsonIn(json) === undefined) return undefined;
   return `${before}${json.includes("'") ? quoteWord(json) : `'${json}'`}${after}`;
-}
-
-export function isJson(text: string): boolean {
-  try {
-    JSON.parse(text);
-    return true;
-  } catch {
-    return false;
-  }
 }
 
 function readWord(line: string, start: number): [word: Word, end: number] {

@@ -79,7 +79,7 @@ export function hottest(lists: readonly Iterable<HotRow>[], limit: number): HotR
 }
 
 /**
- * A Patricia trie of the applications' prefixes. `AppTable.ownerOf` would cut a string from each
+ * A Patricia trie of the applications' prefixes. A lookup in a map would cut a string from each
  * key, which takes longer than everything else here.
  */
 interface PrefixTree {

@@ -88,18 +88,13 @@ export function hiddenPrefix(grant: Grant | undefined): string {
 export class AppTable {
   readonly applications: readonly Application[];
   readonly #grants = new Map<string, Grant>();
-  readonly #byPrefix = new Map<string, Application>();
-  readonly #prefixLengths: readonly number[];
 
   constructor(applications: readonly Application[]) {
     this.applications = applications;
-    for (const application of applications) {
-      const { name: app, prefix, hidden, tokens } = application;
-      this.#byPrefix.set(prefix, application);
+    for (const { name: app, prefix, hidden, tokens } of applications) {
       for (const { name, hash, readOnly } of tokens)
         this.#grants.set(hash, { app, prefix, hidden, token: name, readOnly });
     }
-    this.#prefixLengths = [...new Set(applications.map(({ prefix }) => prefix.length))];
   }
 
   /** The refusal is UNAUTHORIZED. */
@@ -116,15 +111,6 @@ export class AppTable {
   /** Whether the token still opens the same. */
   stillGrants({ hash }: AppIdentity, grant: Grant): boolean {
     return JSON.stringify(this.#grants.get(hash)) === JSON.stringify(grant);
-  }
-
-  /** The application whose prefix the key has. */
-  ownerOf(key: string): Application | undefined {
-    for (const length of this.#prefixLengths) {
-      const owner = this.#byPrefix.get(key.slice(0, length));
-      if (owner) return owner;
-    }
-    return undefined;
   }
 }
 

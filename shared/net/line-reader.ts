@@ -13,6 +13,7 @@
 // that gets a message must not recurse into unknown fields.
 
 import { isAscii, isUtf8 } from "node:buffer";
+import { jsonIn } from "../json.ts";
 import { releaseBuffer, borrowBuffer } from "../protocol/trailing-payload.ts";
 import { type Arrived, cutLargeValues, type KeepValue, putBackLargeValues } from "./large-values.ts";
 import { Scratch } from "./scratch.ts";
@@ -45,7 +46,7 @@ export type OpenParser = (lineBytesMax: number, on: ParserEvents) => (lines: str
 export const parseJson: OpenParser = (_lineBytesMax, on) => (lines) => {
   for (let start = 0; start < lines.length;) {
     const end = lines.indexOf("\n", start) + 1;
-    const message = objectIn(lines.slice(start, end));
+    const message = jsonIn(lines.slice(start, end)) as Record<string, unknown> | undefined;
     if (message === undefined) on.bad();
     else on.message(message);
     start = end;
@@ -233,7 +234,7 @@ export class NdjsonReader {
     const start = line.search(/[^ \t\r\n]/);
     if (start === -1) return;
     if (line.charCodeAt(start) === OPENING_BRACE) this.#text(line.slice(start));
-    else if (objectIn(line) !== undefined)
+    else if (jsonIn(line) !== undefined)
       this.#bad("NOT_AN_OBJECT", "the line is JSON but not an object; send one JSON object a line");
     else this.#bad("BAD_JSON", "the line is not valid JSON; send one JSON object a line");
   }
@@ -320,13 +321,4 @@ function hasUnpairedSurrogate(line: string): boolean {
 /** Faster than `utf8` for ASCII. */
 function textOf(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, 0, bytes.length).toString(isAscii(bytes) ? "latin1" : "utf8");
-}
-
-/** Undefined if the text is not JSON. */
-function objectIn(text: string): Record<string, unknown> | undefined {
-  try {
-    return JSON.parse(text) as Record<string, unknown>;
-  } catch {
-    return undefined;
-  }
 }

@@ -138,7 +138,7 @@ function adminTokens({ tokenFile }: SecurityFlags, inEnvironment: string | undef
 }
 
 function readTokens(file: string): string[] {
-  return parseTokens(readText(file, "token file"), file);
+  return parseTokens(readSecretFile(file, "token file"), file);
 }
 
 function loadTlsFiles({ tlsCa, tlsCert, tlsKey }: SecurityFlags): TlsFiles | undefined {
@@ -146,9 +146,9 @@ function loadTlsFiles({ tlsCa, tlsCert, tlsKey }: SecurityFlags): TlsFiles | und
   if (tlsCa === undefined || tlsCert === undefined || tlsKey === undefined)
     throw new Error("TLS needs --tls-ca, --tls-cert and --tls-key: use all three");
   const material = {
-    ca: readText(tlsCa, "authority"),
-    cert: readText(tlsCert, "certificate"),
-    key: readText(tlsKey, "key"),
+    ca: readSecretFile(tlsCa, "authority"),
+    cert: readSecretFile(tlsCert, "certificate"),
+    key: readSecretFile(tlsKey, "key"),
   };
   try {
     return new TlsFiles({ ca: tlsCa, cert: tlsCert, key: tlsKey }, material);
@@ -160,7 +160,7 @@ function loadTlsFiles({ tlsCa, tlsCert, tlsKey }: SecurityFlags): TlsFiles | und
   }
 }
 
-function readText(file: string, what: string): string {
+export function readSecretFile(file: string, what: string): string {
   try {
     return secretText(readFileSync(file));
   } catch (error) {

@@ -13,8 +13,9 @@
 // nodemon restarts an application when a `.json` file changes. So the files that each `open` and
 // `close` write have no such name.
 
-import { mkdirSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import path from "node:path";
+import { type Fields, fieldsIn } from "../json.ts";
 
 export const EMBEDDED_MARKER = "embedded";
 export const GROWN_MARKER = "grown";
@@ -42,4 +43,23 @@ export function createDataDirectory(directory: string): void {
 /** For a directory that Holdfast has just created. @throws Error of the system */
 export function ignoreInGit(directory: string): void {
   writeFileSync(path.join(directory, ".gitignore"), "# The data of Holdfast.\n*\n");
+}
+
+/** None if the file is missing or damaged. */
+export function fieldsInFile(file: string): Fields {
+  try {
+    return fieldsIn(readFileSync(file, "utf8"));
+  } catch {
+    return {};
+  }
+}
+
+/** The same for every path that leads to the directory. Undefined if none is there. */
+export function identityOf(directory: string): string | undefined {
+  try {
+    const { dev, ino } = statSync(directory, { bigint: true });
+    return `${dev}:${ino}`;
+  } catch {
+    return undefined;
+  }
 }

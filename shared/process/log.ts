@@ -19,6 +19,7 @@ import {
 } from "node:fs";
 import path from "node:path";
 import { type DestinationStream, type Logger, pino } from "pino";
+import { fieldsIn } from "../json.ts";
 import { logTlsFilesTo } from "../net/tls-files.ts";
 
 /** Lines that are kept while the log cannot be written. Further ones are dropped. */
@@ -89,21 +90,12 @@ function complain(name: string, file: string, { message }: Error): void {
 
 /** Turns a JSON line into a readable one. Other lines stay as they are. */
 export function readableLine(line: string): string {
-  const fields = parsed(line.trim());
-  if (fields === undefined) return line.trim();
+  const fields = fieldsIn(line);
+  if (Object.keys(fields).length === 0) return line.trim(); // for example a warning of Node.js
   const { time, level, msg, name: _name, pid: _pid, err, ...rest } = fields;
   const clock = typeof time === "string" ? time.slice(11, 23) : "";
   const more = Object.entries(rest).map(([name, value]) => ` ${name}=${wordOf(value)}`);
   return `${clock} ${wordOf(level).padEnd(5)} ${wordOf(msg)}${more.join("")}${errorText(err)}`;
-}
-
-function parsed(line: string): Record<string, unknown> | undefined {
-  try {
-    const fields: unknown = JSON.parse(line);
-    return typeof fields === "object" && fields !== null ? (fields as Record<string, unknown>) : undefined;
-  } catch {
-    return undefined; // for example a warning of Node.js
-  }
 }
 
 function wordOf(value: unknown): string {

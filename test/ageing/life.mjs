@@ -10,7 +10,8 @@ import { connect } from "../../dist/shared/client/client.js";
 import { open } from "../../dist/coordinator/embedded/embedded.js";
 import { startCluster } from "../../dist/coordinator/testing/cluster.js";
 import { FolderSink } from "../../dist/coordinator/backup/folder-sink.js";
-import { backupFiles, stateAt } from "../../dist/coordinator/backup/folder/point-in-time.js";
+import { stateAt } from "../../dist/coordinator/backup/folder/point-in-time.js";
+import { FolderReader } from "../../dist/coordinator/backup/folder/reader.js";
 import { Follower } from "../../dist/coordinator/backup/follower.js";
 import { finderAt } from "../../dist/shared/client/connection/discovery.js";
 import { HEARTBEAT_MS, SLOTS } from "../../dist/shared/limits.js";
@@ -89,7 +90,7 @@ function heapBytes() {
 /** @param {Partial<import("./oracle.ts").Sample>} work */
 async function printSample(work) {
   const most = (of) => Math.max(...[...nodes].map(([directory, node]) => of(node, directory)));
-  const backups = plan.keepMs === undefined ? [] : await backupFiles(BACKUPS);
+  const backups = plan.keepMs === undefined ? [] : await new FolderReader(BACKUPS).files();
   /** @type {import("./oracle.ts").Sample} */
   const sample = {
     ...work,

@@ -12,6 +12,7 @@ import { hostname } from "node:os";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { KvError } from "../../../shared/errors.ts";
+import { fieldsIn } from "../../../shared/json.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { DirectoryInUseError, type DirectoryLock, lockDirectory } from "../../../shared/process/directory-lock.ts";
 import { LEASE_FILE, removeTemporaryFiles, replaceFile } from "./file-writer.ts";
@@ -96,7 +97,7 @@ export class FolderLock {
     try {
       const handle = await open(this.#file, "r+");
       try {
-        if (parseLease(await handle.readFile("utf8")).token !== this.#lease.token)
+        if (fieldsIn(await handle.readFile("utf8")).token !== this.#lease.token)
           throw new Error(`another follower has taken over ${folder}`);
         await handle.write(leaseText(this.#lease, ++this.#renewals), 0);
       } finally {
@@ -114,13 +115,13 @@ async function waitForExpiry(folder: string, own: Lease, signal: AbortSignal): P
   const first = await readLease(folder);
   if (first === undefined) return;
   // That holder had the socket lock that this process has now, so it is dead.
-  if (own.socket !== undefined && parseLease(first).socket === own.socket) return;
+  if (own.socket !== undefined && fieldsIn(first).socket === own.socket) return;
   for (let waitedMs = 0; waitedMs < EXPIRY_MS; waitedMs += POLL_MS) {
     await sleep(POLL_MS, undefined, { signal });
     const text = await readLease(folder);
     if (text === undefined) return;
     if (text === first) continue;
-    const { pid, host } = parseLease(text);
+    const { pid, host }: Partial<Lease> = fieldsIn(text);
     throw inUse(folder, pid === undefined ? "" : `pid ${pid} on ${host}`);
   }
 }
@@ -141,15 +142,6 @@ async function readLease(folder: string): Promise<string | undefined> {
 
 function leaseText(lease: Lease, renewals: number): string {
   return `${JSON.stringify({ ...lease, renewals })}\n`;
-}
-
-/** A power cut can leave anything in the file. */
-function parseLease(text: string): Partial<Lease> {
-  try {
-    return { ...(JSON.parse(text) as Partial<Lease>) };
-  } catch {
-    return {};
-  }
 }
 
 function inUse(folder: string, holder: string): KvError {

@@ -16,11 +16,6 @@ import { changesIn } from "./verify-file.ts";
 const CHANGES_MAX = 2 ** 32 - 1;
 const ATTEMPTS_MAX = 5;
 
-/** Sorted by time. @throws UsageError if there is no such folder */
-export async function backupFiles(folder: string): Promise<readonly BackupFile[]> {
-  return await new FolderReader(folder).files();
-}
-
 /**
  * @param at In ms since 1970. Infinity: the latest mark.
  * @param now Entries that have expired by then are left out.

@@ -7,11 +7,12 @@
 // `./runtime up --as-copy` gives the copied data new ids, which makes it a separate cluster.
 
 import { randomUUID } from "node:crypto";
-import { readdirSync, readFileSync, statSync } from "node:fs";
+import { readdirSync, statSync } from "node:fs";
 import path from "node:path";
 import { UP_DIRECTORY } from "../../../shared/client/connection/default-cluster.ts";
 import type { Session } from "../../../shared/client/connection/session.ts";
 import { KvError } from "../../../shared/errors.ts";
+import { fieldsInFile } from "../../../shared/process/data-directory.ts";
 import { lockHolder } from "../../../shared/process/directory-lock.ts";
 import type { ClusterId } from "../../../shared/model/record.ts";
 import { readClusterFile } from "../../../shared/client/connection/cluster-file.ts";
@@ -42,19 +43,10 @@ export async function idleIncarnations(directory: string): Promise<ReadonlySet<s
   const found = new Set<string>();
   for (const node of nodesWithData(directory)) {
     if ((await lockHolder(path.join(directory, node))) !== undefined) return new Set();
-    const incarnation = incarnationIn(formatFile(directory, node));
-    if (incarnation !== undefined) found.add(incarnation);
+    const { incarnation } = fieldsInFile(formatFile(directory, node)); // the node itself reports damage
+    if (typeof incarnation === "string") found.add(incarnation);
   }
   return found;
-}
-
-function incarnationIn(file: string): string | undefined {
-  try {
-    const { incarnation } = JSON.parse(readFileSync(file, "utf8")) as { readonly incarnation?: unknown };
-    return typeof incarnation === "string" ? incarnation : undefined;
-  } catch {
-    return undefined; // damaged: the node itself will say so
-  }
 }
 
 /**

@@ -13,6 +13,7 @@ import {
   createDataDirectory,
   EMBEDDED_MARKER,
   GROWN_MARKER,
+  identityOf,
   storeDirectory,
 } from "../../../shared/process/data-directory.ts";
 import { recordedPid } from "../../../shared/process/data-lock.ts";
@@ -151,12 +152,6 @@ export function otherStoresText(): string {
     `  ./runtime up ${safeText(shellText([directory.startsWith("-") ? `./${directory}` : directory]))} --nodes 3`,
   ]);
   return lines.map((line) => `${line}\n`).join("");
-}
-
-function identityOf(directory: string): string | undefined {
-  if (!existsSync(directory)) return undefined;
-  const { dev, ino } = statSync(directory, { bigint: true });
-  return `${dev}:${ino}`;
 }
 
 /** The working directory and its descendants, the nearest first. */

@@ -4,13 +4,14 @@
 // again. A port that another program has taken is replaced by a free one.
 
 import { once } from "node:events";
-import { readFileSync, renameSync, writeFileSync } from "node:fs";
+import { renameSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import path from "node:path";
 import { DEFAULT_PORT, UP_DIRECTORY } from "../../../shared/client/connection/default-cluster.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { hasHiddenListener } from "../../../shared/net/hidden-listener.ts";
+import { fieldsInFile } from "../../../shared/process/data-directory.ts";
 import { DEFAULT_HTTP_PORT, type Seat } from "../flags.ts";
 
 export interface Ports {
@@ -51,11 +52,7 @@ export function rememberPorts(owner: PortOwner, ports: Partial<Ports>): void {
 }
 
 function readPorts(): Partial<Record<PortOwner, Partial<Ports>>> {
-  try {
-    return { ...(JSON.parse(readFileSync(FILE, "utf8")) as object) };
-  } catch {
-    return {}; // missing or damaged: the usual ports
-  }
+  return fieldsInFile(FILE) as ReturnType<typeof readPorts>; // missing or damaged: the usual ports
 }
 
 /** The first free port of `first`, 100 above, 200 above, … */

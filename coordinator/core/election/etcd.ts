@@ -11,6 +11,7 @@
 // fences its epoch (N2). An etcd that was restored from a backup has lost changes, so candidates
 // also ask the storage nodes which epoch and state they know.
 
+import { type Fields, fieldsIn } from "../../../shared/json.ts";
 import { type ClusterState, decodeState, encodeState, majority } from "../../../shared/model/cluster-state.ts";
 import { type Coroutine, gather, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
@@ -394,27 +395,16 @@ export function parseKeys(entries: readonly Entry[], stateKey: string, leaderKey
   return { state, leader } as Keys;
 }
 
-type Anything = Readonly<Record<string, unknown>>;
-
-function documentAt(entries: readonly Entry[], wanted: string): Stored<Anything> | undefined {
+function documentAt(entries: readonly Entry[], wanted: string): Stored<Fields> | undefined {
   const entry = entries.find(({ key }) => key === wanted);
-  return entry && { document: objectIn(entry.value), revision: entry.revision };
+  return entry && { document: fieldsIn(entry.value), revision: entry.revision };
 }
 
-function objectIn(text: string): Anything {
-  try {
-    const found: unknown = JSON.parse(text);
-    return typeof found === "object" && found !== null ? (found as Anything) : {};
-  } catch {
-    return {};
-  }
-}
-
-function isState({ format, cluster, owner, ballot, state }: Anything): boolean {
+function isState({ format, cluster, owner, ballot, state }: Fields): boolean {
   const numbers = Array.isArray(ballot) && ballot.length === 2 && ballot.every(Number.isSafeInteger);
   return format === 1 && numbers && [cluster, owner, state].every((item) => typeof item === "string");
 }
 
-function isLeader({ owner, address, epoch }: Anything): boolean {
+function isLeader({ owner, address, epoch }: Fields): boolean {
   return typeof owner === "string" && typeof address === "string" && Number.isSafeInteger(epoch);
 }

@@ -12,6 +12,7 @@ import { randomBytes, timingSafeEqual } from "node:crypto";
 import { chmodSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import type { Socket } from "node:net";
 import path from "node:path";
+import { type Fields, fieldsIn } from "../../../shared/json.ts";
 import { SECRET_FILE, SHARED_SOCKET } from "../../../shared/process/data-directory.ts";
 import { connectAt, type Held, serveAt } from "../../../shared/process/unix-sockets.ts";
 import { IS_WINDOWS } from "../../../shared/process/windows.ts";
@@ -126,12 +127,12 @@ function isSame(given: unknown, expected: string): boolean {
 }
 
 /** Undefined if it is too long or no JSON, or the socket ends. Neither side sends more unasked. */
-function firstLine(socket: Socket): Promise<Readonly<Record<string, unknown>> | undefined> {
+function firstLine(socket: Socket): Promise<Fields | undefined> {
   return new Promise((resolve) => {
     let text = "";
     const settle = (): void => {
       socket.off("data", received).off("end", settle).off("close", settle);
-      resolve(text.endsWith("\n") ? fieldsOf(text) : undefined);
+      resolve(text.endsWith("\n") ? fieldsIn(text) : undefined);
     };
     const received = (chunk: Buffer): void => {
       text += chunk.toString();
@@ -139,12 +140,4 @@ function firstLine(socket: Socket): Promise<Readonly<Record<string, unknown>> | 
     };
     socket.on("data", received).on("end", settle).on("close", settle);
   });
-}
-
-function fieldsOf(text: string): Readonly<Record<string, unknown>> | undefined {
-  try {
-    return { ...(JSON.parse(text) as object) };
-  } catch {
-    return undefined;
-  }
 }

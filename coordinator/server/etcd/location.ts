@@ -1,8 +1,7 @@
 // Parses `--state`: the endpoints, key prefix and credentials of an etcd.
 
-import { readFileSync } from "node:fs";
 import { formatAddress, parseAddress } from "../../../shared/model/address.ts";
-import { secretText } from "../../../shared/model/secret-file.ts";
+import { readSecretFile } from "../../../shared/net/security.ts";
 
 const PREFIX_DEFAULT = "holdfast";
 const LOCATION = /^(?<scheme>etcds?):\/\/(?:(?<user>[^@/:]+)@)?(?<members>[^@/]+)(?:\/(?<prefix>.*))?$/;
@@ -54,9 +53,5 @@ export function parseEtcdLocation(text: string, passwordFile?: string): EtcdLoca
 
 /** The first line of the file. */
 function readPassword(file: string): string {
-  try {
-    return secretText(readFileSync(file)).split(/\r?\n/, 1)[0] ?? "";
-  } catch (error) {
-    throw new Error(`cannot read the password file ${file}: ${(error as NodeJS.ErrnoException).code ?? "unknown"}`);
-  }
+  return readSecretFile(file, "password file").split(/\r?\n/, 1)[0] ?? "";
 }

@@ -3,6 +3,7 @@
 // A message is a JSON value, but a word has no type. So a word that is valid JSON is added as that,
 // and any other as text. Both commands print messages as JSON, which shows their type.
 
+import { jsonIn } from "../../../shared/json.ts";
 import { TTL_MS_MAX } from "../../../shared/limits.ts";
 import { checkExactIntegers } from "../../../shared/model/exact-integers.ts";
 import { textOf } from "../../../shared/model/value.ts";
@@ -79,7 +80,7 @@ async function messageOf(context: ShellContext, args: Arguments): Promise<unknow
   if (text === undefined) throw new UsageError("a message must be UTF-8", { hint: "store other bytes with put" });
   if ("text" in args.options) return text;
   const json = text.replace(/^\uFEFF/, ""); // editors on Windows begin files with this mark
-  const value = parsed(json);
+  const value = jsonIn(json);
   if (value !== undefined) {
     checkExactIntegers(json);
     return value;
@@ -89,13 +90,4 @@ async function messageOf(context: ShellContext, args: Arguments): Promise<unknow
   throw new UsageError("the value begins like JSON, but is not", {
     hint: "put JSON in single quotes, or add --text",
   });
-}
-
-/** Undefined if it is not JSON. */
-function parsed(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
-  }
 }

@@ -11,6 +11,7 @@
 
 import { parse as parseCsv } from "csv-parse/sync";
 import { KvError } from "../../../shared/errors.ts";
+import { jsonIn } from "../../../shared/json.ts";
 import { IMPORT_LINE_BYTES_MAX, TTL_MS_MAX } from "../../../shared/limits.ts";
 import type { Grant } from "../../../shared/model/applications.ts";
 import { HiddenPrefix } from "../../../shared/protocol/hidden-prefix.ts";
@@ -19,7 +20,7 @@ import { isWireValue, type WireValue } from "../../../shared/model/record.ts";
 import { type Line, linesOf, tooLong } from "./decode-lines.ts";
 import { UsageError } from "../failure.ts";
 import { entriesOfOtherStore } from "./foreign-formats.ts";
-import { isJson, parseDuration } from "../parse.ts";
+import { parseDuration } from "../parse.ts";
 import { safeText, truncate } from "../text.ts";
 
 export interface Entry {
@@ -108,7 +109,7 @@ async function* jsonLines(first: Line, lines: Lines, reading: Reading): Entries 
 async function* jsonDocument(first: Line, lines: Lines, reading: Reading): Entries {
   const start = await joinedWhile(first, lines, (line) => !endsObject(line));
   const next = await nextLine(lines);
-  if (next && isJson(start.text)) return yield* jsonLines(start, objectsFrom(next, lines), reading);
+  if (next && jsonIn(start.text) !== undefined) return yield* jsonLines(start, objectsFrom(next, lines), reading);
   const whole = next ? await joinedWhile({ ...next, text: start.text + next.text }, lines, () => true) : start;
   yield* documentEntries(parsedJson({ text: whole.text }), whole.last, reading);
 }

@@ -8,6 +8,7 @@
 
 import { chmod, stat } from "node:fs/promises";
 import { join } from "node:path";
+import { fieldsIn } from "../../../shared/json.ts";
 import { PARTITIONED_SEED_MIN } from "../../../shared/model/hash.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { lockDataDirectory } from "../../../shared/process/data-lock.ts";
@@ -195,21 +196,13 @@ async function readFormat(files: FileLayer, directory: string): Promise<number |
     if (names.every((name) => segmentNumber(name) === undefined)) return undefined;
     throw new DataDirectoryError(`${directory} contains a log, but ${FORMAT_FILE} is missing. ${RESTORE_FORMAT}`);
   }
-  const { format, incarnation, program } = parse((await files.read(path)).toString("utf8"));
+  const { format, incarnation, program } = fieldsIn((await files.read(path)).toString("utf8"));
   if (typeof format !== "number" || !Number.isInteger(format) || format < 1 || typeof incarnation !== "string")
     throw new DataDirectoryError(`${path} is damaged: expected {"format":1,"incarnation":"…"}. ${RESTORE_FORMAT}`);
   if (format <= DATA_FORMAT) return format;
   throw new DataDirectoryError(
     `the data in ${directory} has format ${format}${typeof program === "string" ? ` (written by ${program})` : ""}, and this program can only read format ${DATA_FORMAT}. Use the version that wrote the data, or a newer one`,
   );
-}
-
-function parse(text: string): Readonly<Record<string, unknown>> {
-  try {
-    return { ...(JSON.parse(text) as object) };
-  } catch {
-    return {}; // not JSON
-  }
 }
 
 /**

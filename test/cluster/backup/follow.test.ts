@@ -8,7 +8,7 @@ import { promisify } from "node:util";
 import { afterAll, expect, test } from "vitest";
 import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
 import { Follower } from "../../../coordinator/backup/follower.ts";
-import { backupFiles } from "../../../coordinator/backup/folder/point-in-time.ts";
+import { FolderReader } from "../../../coordinator/backup/folder/reader.ts";
 import { connect, type KvClient, type KvError } from "../../../shared/client/client.ts";
 import { finderAt } from "../../../shared/client/connection/discovery.ts";
 import { PATIENT } from "../../support/patient.ts";
@@ -47,7 +47,7 @@ interface Line {
 
 /** The sum of all accounts at each mark of the folder. */
 async function sumsIn(folder: string): Promise<readonly number[]> {
-  const files = await backupFiles(folder);
+  const files = await new FolderReader(folder).files();
   const texts = files.toSorted((a, b) => a.from - b.from || (a.kind === "whole" ? -1 : 1));
   const balances = new Map<string, number>();
   const sums: number[] = [];
@@ -75,7 +75,7 @@ test("deleted keys return as they were, every mark has whole transactions, and t
   await cluster.killCoordinator(await cluster.leader());
   await kv.put("order:late", "paid after the leader died");
   const isSaved = async (text: string): Promise<true | undefined> => {
-    const last = (await backupFiles(folder)).findLast(({ kind }) => kind === "changes");
+    const last = (await new FolderReader(folder).files()).findLast(({ kind }) => kind === "changes");
     const saved = readFileSync(path.join(folder, last?.name ?? ""), "utf8");
     return saved.slice(saved.indexOf(text)).includes('{"at"') && saved.includes(text) ? true : undefined;
   };
@@ -110,6 +110,7 @@ test("deleted keys return as they were, every mark has whole transactions, and t
   const sums = await sumsIn(folder);
   expect(sums.length).toBeGreaterThan(2);
   expect(sums.filter((sum) => sum !== 0)).toEqual([]);
-  for (const { name } of await backupFiles(folder)) expect(statSync(path.join(folder, name)).mode & 0o077).toBe(0);
+  for (const { name } of await new FolderReader(folder).files())
+    expect(statSync(path.join(folder, name)).mode & 0o077).toBe(0);
   await Promise.all([kv.close(), finder.close()]);
 });

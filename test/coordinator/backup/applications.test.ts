@@ -7,7 +7,8 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, onTestFin
 import { ClusterSink } from "../../../coordinator/backup/cluster-sink.ts";
 import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
 import { APPLICATIONS_FILE } from "../../../coordinator/backup/folder/file-writer.ts";
-import { backupFiles, stateAt } from "../../../coordinator/backup/folder/point-in-time.ts";
+import { stateAt } from "../../../coordinator/backup/folder/point-in-time.ts";
+import { FolderReader } from "../../../coordinator/backup/folder/reader.ts";
 import { Follower, type Sink } from "../../../coordinator/backup/follower.ts";
 import { switchOver } from "../../../coordinator/backup/switchover.ts";
 import { UsageError } from "../../../coordinator/shell/failure.ts";
@@ -90,7 +91,10 @@ describe("the file", () => {
         }
         await sink.close();
         const newest = tableOf(steps.at(-1)?.token ?? 0);
-        expect([await savedTable(), await savedTable((await backupFiles(folder))[0]?.from)]).toEqual([newest, newest]);
+        expect([await savedTable(), await savedTable((await new FolderReader(folder).files())[0]?.from)]).toEqual([
+          newest,
+          newest,
+        ]);
 
         const bytes = fs.readFileSync(file());
         if (kind === "delete") fs.rmSync(file());
@@ -126,7 +130,7 @@ describe("the file", () => {
     await soon(async () => {
       vi.setSystemTime(BEGIN + ++hour * HOUR_MS);
       await sink.mark(`1.${hour}-5f0c2a91`, 0, tableOf(1));
-      expect((await backupFiles(folder))[0]?.from).toBeGreaterThan(BEGIN + 2 * HOUR_MS);
+      expect((await new FolderReader(folder).files())[0]?.from).toBeGreaterThan(BEGIN + 2 * HOUR_MS);
     });
     await sink.close();
     fs.rmSync(file());

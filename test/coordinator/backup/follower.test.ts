@@ -7,7 +7,8 @@ import { FOLLOW_KEY } from "../../../coordinator/backup/checkpoint.ts";
 import { ClusterSink } from "../../../coordinator/backup/cluster-sink.ts";
 import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
 import { type Sink, Follower } from "../../../coordinator/backup/follower.ts";
-import { backupFiles, stateAt } from "../../../coordinator/backup/folder/point-in-time.ts";
+import { stateAt } from "../../../coordinator/backup/folder/point-in-time.ts";
+import { FolderReader } from "../../../coordinator/backup/folder/reader.ts";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import { finderAt } from "../../../shared/client/connection/discovery.ts";
@@ -65,14 +66,14 @@ test("a folder resumes from its last mark, and half a line of a killed process d
   const sink = (): FolderSink => new FolderSink(folder, Infinity, () => undefined);
   await followUntil(sink(), () => expect(saved()).toMatch(/"apple".*\n(?:.*\n)*\{"at"/));
   const first = now();
-  const files = await backupFiles(folder);
+  const files = await new FolderReader(folder).files();
   expect(files.map(({ kind }) => kind)).toEqual(["changes", "whole"]);
   appendFileSync(path.join(folder, files[0]?.name ?? ""), '{"key":"lost","value":"1"}\n{"key":"ha');
   await new Promise((resolve) => setTimeout(resolve, 5));
   await kv.delete("apple");
   await kv.put("pear", "2");
   await followUntil(sink(), () => expect(saved()).toMatch(/"pear".*\n(?:.*\n)*\{"at"/));
-  expect(await backupFiles(folder)).toEqual(files);
+  expect(await new FolderReader(folder).files()).toEqual(files);
   const keysAt = async (at: number): Promise<string[]> => {
     const keys: string[] = [];
     for await (const { key } of (await stateAt(folder, at, at)).entries()) keys.push(key);
@@ -171,7 +172,7 @@ test("files that are older than --keep become one full backup, and later points 
       await sink.write([{ key: `hour ${hour}`, value: "x", version: "" }, ...deleted]);
       await sink.mark(`1.${hour}-x`);
     }
-    await soon(async () => expect((await backupFiles(old)).length).toBeLessThan(41));
+    await soon(async () => expect((await new FolderReader(old).files()).length).toBeLessThan(41));
     const keysAt = async (hour: number): Promise<string[]> => {
       const keys: string[] = [];
       const at = begin + hour * HOUR_MS;

@@ -5,7 +5,7 @@ import path from "node:path";
 import fc from "fast-check";
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
-import { backupFiles } from "../../../coordinator/backup/folder/point-in-time.ts";
+import { FolderReader } from "../../../coordinator/backup/folder/reader.ts";
 import { LONG } from "../../support/long.ts";
 import { soon } from "../../support/polling.ts";
 import { backupNames, BEGIN, HOUR_MS, put, restored, type State, type TrueMark } from "./backup-folders.ts";
@@ -67,7 +67,7 @@ class Backup {
 
   /** A restore to the border needs one full backup, and changes that a merge may leave for a day. */
   async expectNothingOlder(border: number): Promise<void> {
-    const old = (await backupFiles(this.folder)).filter(({ from }) => from <= border);
+    const old = (await new FolderReader(this.folder).files()).filter(({ from }) => from <= border);
     const first = old[0]?.from ?? border;
     expect(old.filter(({ kind }) => kind === "whole").length).toBeLessThanOrEqual(1);
     if (border - first >= DAY_MS) expect(old.filter(({ from }) => from > first)).toEqual([]);

@@ -81,7 +81,7 @@ test("random prefixes: each key counts for the application whose prefix it has",
     const [traffic, truth] = [new Traffic(), new Map([["", 0]])];
     for (const key of keys) {
       traffic.count(key, table, 0);
-      const prefix = table.ownerOf(key)?.prefix ?? "";
+      const prefix = table.applications.find((one) => key.startsWith(one.prefix))?.prefix ?? "";
       truth.set(prefix, (truth.get(prefix) ?? 0) + 1);
     }
     expect(new Map(traffic.report(0, {}).apps.map(([prefix, total]) => [prefix, total]))).toEqual(truth);

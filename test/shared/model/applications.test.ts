@@ -90,8 +90,7 @@ test("after any changes, a key has at most one owner, and the table is valid", (
         if (!(error instanceof KvError)) throw error;
       }
     }
-    const owner = new AppTable(parseApplications(table)).ownerOf(key);
-    expect(table.filter(({ prefix }) => key.startsWith(prefix))).toEqual(owner ? [owner] : []);
+    expect(parseApplications(table).filter(({ prefix }) => key.startsWith(prefix)).length).toBeLessThanOrEqual(1);
   });
   fc.assert(property);
 });
