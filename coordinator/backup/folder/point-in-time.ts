@@ -8,7 +8,7 @@ import type { Snapshot, SavedEntry } from "../snapshot.ts";
 import { UsageError } from "../../../shared/usage-error.ts";
 import { readApplications } from "./applications-file.ts";
 import { type Chain, timeOf, verifyChain } from "./chain.ts";
-import type { Change, BackupFile } from "./format.ts";
+import type { Change } from "./format.ts";
 import { FolderReader, isSystemError } from "./reader.ts";
 import { changesIn } from "./verify-file.ts";
 

@@ -4,7 +4,7 @@
 // other directory, data/up becomes a link to the store. No data moves, so there is no step that a
 // crash could leave half done, and commands and `connect()` find the cluster where they always do.
 
-import { existsSync, lstatSync, readdirSync, readlinkSync, realpathSync, statSync, symlinkSync } from "node:fs";
+import { existsSync, lstatSync, readdirSync, readlinkSync, realpathSync, symlinkSync } from "node:fs";
 import path from "node:path";
 import { readClusterFile } from "../../../shared/client/connection/cluster-file.ts";
 import { findDefaultSeeds, UP_DIRECTORY } from "../../../shared/client/connection/default-cluster.ts";

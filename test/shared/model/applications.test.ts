@@ -4,7 +4,6 @@ import { KvError } from "../../../shared/errors.ts";
 import { APP_TOKENS_MAX, APPS_TOKENS_MAX } from "../../../shared/limits.ts";
 import {
   type Application,
-  AppTable,
   nextTokenName,
   parseApplications,
   withApplication,
