@@ -6,6 +6,8 @@ import { monotonicMs } from "../../process/clock.ts";
 import { pause } from "../deadline.ts";
 
 const PAUSE_MS_MAX = 10_000;
+/** A longer run has probably waited for a failover, which says nothing about the next one. */
+const RUN_MS_MAX = 250;
 
 /**
  * @param run The number of the run that had a conflict, from 1
@@ -17,7 +19,7 @@ export type Backoff = (run: number, runMs: number) => number;
  * For transactions that compete with any number of others. Each conflict widens the window by four
  * runs, so a few hundred transactions on one key commit within 20 runs, even on a slow network.
  */
-export const CONCURRENT: Backoff = (run, runMs) => Math.min(PAUSE_MS_MAX, 4 * run * runMs);
+export const CONCURRENT: Backoff = (run, runMs) => Math.min(PAUSE_MS_MAX, 4 * run * Math.min(runMs, RUN_MS_MAX));
 
 /**
  * For a process that serializes its own transactions, so they only compete with one per other

@@ -1,6 +1,7 @@
 // Transactions that compete for one key, with a slow store and simulated time.
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { Atomic } from "../../../shared/client/atomic.ts";
+import { CONCURRENT } from "../../../shared/client/requests/retry-conflicts.ts";
 import type { AtomicRequest } from "../../../shared/protocol/atomic.ts";
 import type { Committed } from "../../../shared/client/results.ts";
 import { Entry } from "../../../shared/client/entry.ts";
@@ -168,4 +169,8 @@ test("a function that outlasts timeoutMs does not hold its caller, and never com
   const store = new SlowStore();
   expect(await timed(store, 1_000, 30_000)).toMatchObject({ error: { code: "CANCELLED" }, tookMs: 1_000 });
   expect(store.changes).toBe(0);
+});
+
+test("a run that has waited for a failover does not make the next pause longer than a second", () => {
+  expect([CONCURRENT(1, 10), CONCURRENT(1, 3_000)]).toEqual([40, 1_000]);
 });
