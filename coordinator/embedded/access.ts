@@ -1,6 +1,7 @@
 // How a process reaches one embedded store: alone (exclusive-access.ts), or with others (sharing/).
 
 import type { Attachment, OpenOptions } from "../../shared/client/embedded/options.ts";
+import { KvError } from "../../shared/errors.ts";
 
 /** Calls do not overlap. */
 export interface Access {
@@ -11,3 +12,9 @@ export interface Access {
 }
 
 export type ClientAccess = Omit<Attachment, "directory" | "release">;
+
+/** For a client whose store is gone. `final` and `cluster` end its search for a leader at once. */
+export function replaced(directory: string, cluster: string, failure?: KvError): KvError {
+  const text = failure?.message ?? `the store in ${directory} was closed or replaced. Open it again`;
+  return new KvError("STORE_FAILED", text, { final: true, cluster });
+}

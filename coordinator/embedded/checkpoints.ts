@@ -15,6 +15,11 @@ const IDLE_CHECK_MS = 5_000;
 /** Between two checks. An idle application still renews its locks. */
 const IDLE_RECORDS_MAX = 100;
 
+/** Whether several holders in a row have left before their checkpoint had ended. */
+export function isCheckpointOverdue(engine: NodeServer["engine"]): boolean {
+  return engine.logFiles >= 2 * LOG_FILES_MAX;
+}
+
 /** @returns the timer, which the caller has to clear */
 export function keepLogShort(engine: NodeServer["engine"], failed: (error: unknown) => void): NodeJS.Timeout {
   let isRunning = false;

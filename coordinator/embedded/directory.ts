@@ -4,7 +4,7 @@
 // A directory with other files is refused, because a mistyped path would litter them. So is that
 // of a cluster: one node of several has neither all keys nor their newest versions.
 
-import { existsSync, readdirSync, realpathSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, realpathSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { readClusterFile } from "../../shared/client/connection/cluster-file.ts";
 import { KvError } from "../../shared/errors.ts";
@@ -215,7 +215,7 @@ function openElsewhere(directory: string, error: DirectoryInUseError): KvError {
   if (error instanceof HeldElsewhereError) return new KvError("LOCKED", error.message);
   const pid = error.pid || recordedPid(storeDirectory(directory));
   const other = pid === "" ? "another process" : `another process (pid ${pid})`;
-  const who = pid === String(process.pid) ? "another thread or call of this process" : other;
+  const who = pid === String(process.pid) ? "another thread or call of this process, or another container," : other;
   const advice = `To share the store, pass { shared: true } to every open() of it. Or ${useCluster(directory)}`;
   return new KvError("LOCKED", `${who} has opened ${directory}. ${advice}`);
 }

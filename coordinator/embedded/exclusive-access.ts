@@ -1,10 +1,9 @@
 // A store that only this process uses: `open` without `shared`.
 
 import type { OpenOptions } from "../../shared/client/embedded/options.ts";
-import { KvError } from "../../shared/errors.ts";
 import { DEADLINE_MS_DEFAULT } from "../../shared/limits.ts";
 import type { Transport } from "../../shared/net/sockets.ts";
-import type { Access, ClientAccess } from "./access.ts";
+import { type Access, type ClientAccess, replaced } from "./access.ts";
 import { type PortSettings, portSettings } from "./ports.ts";
 import type { Store } from "./store.ts";
 
@@ -43,11 +42,9 @@ export class ExclusiveAccess implements Access {
     this.#ports = undefined;
   }
 
-  /** `final` and `cluster` end a client's search for a leader at once. */
   #dial(address: string, cluster: string): Transport {
     const store = this.#store;
     if (store?.cluster === cluster && store.failure === undefined) return store.dial(address);
-    const text = store?.failure?.message ?? `the store in ${this.#directory} was closed or replaced. Open it again`;
-    throw new KvError("STORE_FAILED", text, { final: true, cluster });
+    throw replaced(this.#directory, cluster, store?.failure);
   }
 }

@@ -23,7 +23,7 @@ import { NodeServer } from "../../storage-node/server.ts";
 import { EventLog } from "../http/events.ts";
 import { CoordinatorServer } from "../server/server.ts";
 import { withinCapacity } from "./capacity.ts";
-import { keepLogShort } from "./checkpoints.ts";
+import { isCheckpointOverdue, keepLogShort } from "./checkpoints.ts";
 import { causeOf } from "./damage.ts";
 import { diskIsFull, NODE_ID, servedByCluster } from "./directory.ts";
 import { followersCaughtUp } from "./followers.ts";
@@ -292,8 +292,8 @@ export class Store {
     this.#network.cut("the store was closed");
     guests.close();
     // Otherwise a process that never lives long would never finish one, and its log would only
-    // grow.
-    if (this.#node && !this.#failure && !hasSuccessor)
+    // grow. A successor should rarely have to wait for that.
+    if (this.#node && !this.#failure && (!hasSuccessor || isCheckpointOverdue(this.#node.engine)))
       await failIfStuck("a checkpoint", this.#node.engine.checkpointed(), WRITE_STUCK_MS).catch(() => {});
     await this.#node?.abandon();
     this.#recordPosition();

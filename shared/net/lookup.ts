@@ -35,7 +35,7 @@ interface Lookup {
 }
 
 const IS_EMBEDDED =
-  "the store is embedded in an application that is not running, or has no port. Start it with a port or { shared: true }, or type npx holdfast up";
+  "the store is embedded in an application that is not running, or has no port. Start it with a port, use open() with { shared: true } in every process, or type npx holdfast up";
 
 /** For the option `lookup` of sockets and of HTTP agents. */
 export const lookupHost = cachingLookup({

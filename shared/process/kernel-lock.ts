@@ -64,7 +64,7 @@ export async function kernelHolder(directory: string): Promise<string | undefine
 
 /** Earlier releases use this name too. */
 function abstractPath(directory: string): string {
-  const { dev, ino } = statSync(directory);
+  const { dev, ino } = statSync(directory, { bigint: true });
   return `\0holdfast-${dev}-${ino}`;
 }
 

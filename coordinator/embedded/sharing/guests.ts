@@ -3,7 +3,7 @@
 // The holder must not stay alive for them. Its sockets and timers are unreferenced, but Node.js
 // also waits for writes to the disk, and busy guests always have one running. So once a second,
 // their requests are held until the log is idle. If the application has nothing left to do, its
-// event loop runs empty then.
+// event loop runs empty then. So the guests of all its stores are held at the same time.
 
 import type { Socket } from "node:net";
 import { EMBEDDED_LEADER, EMBEDDED_NODE } from "../../../shared/net/inside.ts";
@@ -31,6 +31,11 @@ export interface Host {
   isInUse(): boolean;
 }
 
+/** The stores of this process that admit guests. */
+const hosts = new Map<Guests, Host>();
+let timer: NodeJS.Timeout | undefined;
+let isHolding = false;
+
 export class Guests {
   readonly #sockets = new Set<Socket>();
   readonly #relays = new Map<Socket, Relay>();
@@ -39,8 +44,6 @@ export class Guests {
   readonly #waiting: Visitor[] = [];
   #server: Held | undefined;
   #host: Host | undefined;
-  #timer: NodeJS.Timeout | undefined;
-  #isHolding = false;
 
   /** Guests can connect, and wait for `admit`. @throws an error of the system */
   async listen(store: string): Promise<void> {
@@ -55,8 +58,9 @@ export class Guests {
 
   admit(host: Host): void {
     this.#host = host;
+    if (hosts.size === 0) timer = setInterval(check, CHECK_MS).unref();
+    hosts.set(this, host);
     for (const visitor of this.#waiting.splice(0)) this.#serve(visitor);
-    this.#timer = setInterval(() => this.#check(host), CHECK_MS).unref();
   }
 
   /** Whether another process has opened the store, and so can take it over. */
@@ -66,6 +70,12 @@ export class Guests {
 
   get areConnected(): boolean {
     return this.#sockets.size > 0;
+  }
+
+  /** @returns all relays */
+  cutOffStalled(): Relay[] {
+    for (const [socket, relay] of this.#relays) if (relay.checkStall() >= STALLED_CHECKS_MAX) socket.destroy();
+    return [...this.#relays.values()];
   }
 
   /** Existing connections stay. */
@@ -84,7 +94,8 @@ export class Guests {
   /** The guests can still read their last answers. */
   close(): void {
     this.admitNoMore();
-    clearInterval(this.#timer);
+    hosts.delete(this);
+    if (hosts.size === 0) clearInterval(timer);
     for (const socket of this.#sockets) {
       if (socket.writableLength === 0) socket.destroy();
       else setTimeout(() => socket.destroy(), BLOCKED_GUEST_MS_MAX).unref();
@@ -100,23 +111,25 @@ export class Guests {
     if (to === "tether") this.#tethers.add(socket);
     else this.#relays.set(socket, new Relay(socket, host.dial(to === "node" ? EMBEDDED_NODE : EMBEDDED_LEADER)));
   }
+}
 
-  #check(host: Host): void {
-    for (const [socket, relay] of this.#relays) if (relay.checkStall() >= STALLED_CHECKS_MAX) socket.destroy();
-    if (!host.isInUse() && this.#relays.size > 0 && !this.#isHolding) void this.#letProcessEnd(host);
-  }
+function check(): void {
+  const relays = [...hosts.keys()].flatMap((guests) => guests.cutOffStalled());
+  if (!isAnyInUse() && relays.length > 0 && !isHolding) void letProcessEnd(relays);
+}
 
-  async #letProcessEnd(host: Host): Promise<void> {
-    this.#hold(true);
-    for (let polls = 0, idle = 0; polls < HOLD_POLLS_MAX && idle < IDLE_POLLS && !host.isInUse(); polls++) {
-      await sleepUnref(1);
-      idle = host.isWriting() ? 0 : idle + 1;
-    }
-    this.#hold(false);
-  }
+/** Asks each store, because the question starts its next period. */
+function isAnyInUse(): boolean {
+  return [...hosts.values()].filter((host) => host.isInUse()).length > 0;
+}
 
-  #hold(isHeld: boolean): void {
-    this.#isHolding = isHeld;
-    for (const relay of this.#relays.values()) relay.hold(isHeld);
+async function letProcessEnd(relays: readonly Relay[]): Promise<void> {
+  isHolding = true;
+  for (const relay of relays) relay.hold(true);
+  for (let polls = 0, idle = 0; polls < HOLD_POLLS_MAX && idle < IDLE_POLLS && !isAnyInUse(); polls++) {
+    await sleepUnref(1);
+    idle = [...hosts.values()].some((host) => host.isWriting()) ? 0 : idle + 1;
   }
+  for (const relay of relays) relay.hold(false);
+  isHolding = false;
 }

@@ -20,7 +20,7 @@ import { EMBEDDED_MARKER, storeDirectory } from "../../../shared/process/data-di
 import { recordedPid } from "../../../shared/process/data-lock.ts";
 import { clearTimeout, setTimeout, sleep, sleepUnref } from "../../../shared/process/timers.ts";
 import type { FileLayer } from "../../../storage-node/engine/wal/files.ts";
-import type { Access, ClientAccess } from "../access.ts";
+import { type Access, type ClientAccess, replaced } from "../access.ts";
 import { StoreDirectory } from "../directory.ts";
 import type { Home } from "../home.ts";
 import { type PortSettings, portSettings } from "../ports.ts";
@@ -187,6 +187,7 @@ export class SharedAccess implements Access {
     const unsubscribe = onAbort(signal, () => timeout.abort());
     try {
       while (!timeout.signal.aborted && this.#isOpen) {
+        if ((this.#store ?? this.#tether ?? { cluster }).cluster !== cluster) throw replaced(this.#directory, cluster);
         if (this.#isReachable() && this.#store) return undefined;
         const link = this.#tether && (await this.#link(this.#tether, address, timeout.signal));
         if (link) return link;

@@ -81,6 +81,21 @@ test("a holder ends by itself while another process writes large values, and non
   expect(await killProcess(guest, "SIGTERM")).toMatchObject({ code: 0, stdout: "ready\n2\n", stderr: "" });
 });
 
+test("a holder of two stores ends by itself while both get large values", async () => {
+  const openBoth = `const options = { shared: true, timeoutMs: 60_000 };
+    const stores = [await open(options), await (await load())("./other", options)];`;
+  const holder = await idleProcess(openBoth);
+  const guest = startApplication(
+    `${openBoth}
+     const write = async (kv, key) => { for (;;) await kv.put(key, Buffer.alloc(200_000)); };
+     for (const kv of stores) for (const key of "abcdefgh") void write(kv, key);
+     for (const kv of stores) await kv.put("a", "1");
+     console.log("ready");`,
+  );
+  await guest.ready;
+  expect(await killProcess(holder, "SIGTERM")).toMatchObject({ code: 0, stderr: "" });
+});
+
 test("a holder ends by itself although a suspended guest leaves its changes unread", async () => {
   const holder = await idleProcess(
     `${OPEN} process.once("SIGTERM", async () => { for (let i = 0; i < 9; i++) await kv.put("a" + i, Buffer.alloc(200_000)); });
@@ -196,12 +211,13 @@ test("a guest does not bring back a store that was deleted, until it calls open"
     `${OPEN} process.once("SIGTERM", async () => {
        console.log(await kv.put("a", "1").catch(({ code }) => code), (await import("node:fs")).existsSync("data"));
        console.log((await (await open({ shared: true })).put("a", "1")).version);
+       console.log(await kv.put("a", "1").catch(({ message }) => message));
      });`,
   );
   holder.child.kill("SIGSTOP");
   fs.rmSync(path.join(folder, "data"), { recursive: true });
   await killProcess(holder);
   expect(await killProcess(guest, "SIGTERM")).toMatchObject({
-    stdout: expect.stringMatching(/STORE_FAILED false\n1\./),
+    stdout: expect.stringMatching(/STORE_FAILED false\n1\..*\n.*was closed or replaced/),
   });
 });

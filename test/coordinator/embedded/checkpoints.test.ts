@@ -1,9 +1,14 @@
 // An idle store shortens its log, so that the next `open` has little to replay.
+import fs from "node:fs";
+import path from "node:path";
 import { expect, test, vi } from "vitest";
+import { SharedAccess } from "../../../coordinator/embedded/sharing/shared-access.ts";
 import { timeSource } from "../../../shared/process/time-source.ts";
 import { DiskEngine } from "../../../storage-node/engine/disk-engine.ts";
-import { soon } from "../../support/polling.ts";
-import { opened, useDataDirectories } from "./folders.ts";
+import { longTest } from "../../support/long.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { soon, until } from "../../support/polling.ts";
+import { data, opened, useDataDirectories } from "./folders.ts";
 
 useDataDirectories();
 
@@ -23,4 +28,21 @@ test("after an idle time, the next open replays almost nothing", async () => {
   expect((await again.get("key~0"))?.text()).toBe("value");
   expect((read.mock.contexts[0] as DiskEngine).logRecords).toBeLessThan(100);
   expect(await again.count({ prefix: "key~" })).toEqual({ count: KEYS });
+});
+
+longTest("the log does not grow although each holder of a shared store leaves at once", async () => {
+  const kv = await opened();
+  await kv.putMany(Array.from({ length: 15_000 }, (_, index) => [`key${index}`, "v".repeat(200)] as const));
+  await kv.close();
+  const processes = [new SharedAccess(data, undefined), new SharedAccess(data, undefined)];
+  await processes[0].open(PATIENT);
+  for (let handovers = 0; handovers < 20; handovers++) {
+    const [holder, successor] = [processes[handovers % 2], processes[(handovers + 1) % 2]];
+    const { reach } = await successor.open(PATIENT);
+    await holder.close();
+    await until("the takeover", async () => (await reach("").catch(() => "not yet")) === undefined);
+    const logFiles = fs.readdirSync(path.join(data, "up/A")).filter((name) => name.startsWith("log-"));
+    expect(logFiles.length).toBeLessThan(19);
+  }
+  await Promise.all(processes.map((access) => access.close()));
 });
