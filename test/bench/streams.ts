@@ -50,6 +50,7 @@ export async function streams(systems: Systems, { alone }: Flags, plan: Plan): P
   const stores = all.filter((store) => store !== undefined);
   const loads = Array.from({ length: PROCESSES }, () => systems.load());
   for (const store of stores) await addOldMessages(loads[0] as LoadProcess, store);
+  for (const store of stores) await Promise.all(loads.slice(1).map((load) => warmUp(load, store)));
   // A round has all rows, because the singles compare rows with each other.
   const contestants = Object.entries(STREAM_TURNS).flatMap(([row, turn]) =>
     stores
@@ -70,6 +71,11 @@ export async function streams(systems: Systems, { alone }: Flags, plan: Plan): P
 
 export async function addOldMessages(load: LoadProcess, store: Store): Promise<void> {
   await measure(load, store, { ...OLD, work: "add", inFlight: IN_FLIGHT });
+}
+
+/** By work and not by time, because the processes share the cores. The first has added `OLD`. */
+function warmUp(load: LoadProcess, store: Store): Promise<RunFigures> {
+  return measure(load, store, { name: newName(), work: "add", inFlight: IN_FLIGHT, messages: OLD.messages / 2 });
 }
 
 function measure(load: LoadProcess, store: Store, order: Omit<StreamOrder, "target">): Promise<RunFigures> {
