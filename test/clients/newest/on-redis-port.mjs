@@ -4,10 +4,11 @@ import "reflect-metadata";
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { after, test } from "node:test";
-import { startCluster } from "holdfast/testing";
 import { Redis } from "ioredis";
 import { createClient } from "redis";
+// The port is not exported, and only accepts a client of the same, unbundled modules.
 import { RedisServer } from "./node_modules/holdfast/dist/coordinator/redis/server.js";
+import { startCluster } from "./node_modules/holdfast/dist/coordinator/testing/cluster.js";
 import { NO_SECURITY } from "./node_modules/holdfast/dist/shared/net/security.js";
 
 const HOUR_MS = 3_600_000;
