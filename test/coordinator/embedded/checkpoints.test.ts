@@ -34,15 +34,15 @@ longTest("the log does not grow although each holder of a shared store leaves at
   const kv = await opened();
   await kv.putMany(Array.from({ length: 15_000 }, (_, index) => [`key${index}`, "v".repeat(200)] as const));
   await kv.close();
-  const processes = [new SharedAccess(data, undefined), new SharedAccess(data, undefined)];
-  await processes[0].open(PATIENT);
+  let [holder, successor] = [new SharedAccess(data, undefined), new SharedAccess(data, undefined)];
+  await holder.open(PATIENT);
   for (let handovers = 0; handovers < 20; handovers++) {
-    const [holder, successor] = [processes[handovers % 2], processes[(handovers + 1) % 2]];
     const { reach } = await successor.open(PATIENT);
     await holder.close();
-    await until("the takeover", async () => (await reach("").catch(() => "not yet")) === undefined);
+    await until("the takeover", async () => (await reach?.("", undefined).catch(() => "not yet")) === undefined);
     const logFiles = fs.readdirSync(path.join(data, "up/A")).filter((name) => name.startsWith("log-"));
     expect(logFiles.length).toBeLessThan(19);
+    [holder, successor] = [successor, holder];
   }
-  await Promise.all(processes.map((access) => access.close()));
+  await holder.close();
 });
