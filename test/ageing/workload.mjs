@@ -30,12 +30,12 @@ export class Model {
 
   /** @param {AsyncIterable<{key: string, text: string}>} entries Of a store or a backup */
   async check(entries) {
+    this.forgetExpired(); // first, because a session can expire while a slow scan continues
     const found = new Map();
     for await (const { key, text } of entries) found.set(key, text);
     const keysIn = (prefix) => [...found.keys()].filter((key) => key.startsWith(prefix));
     assert.deepEqual(new Set(keysIn("value:")), new Set(this.values.keys()));
     for (const [key, text] of this.values) assert.ok(found.get(key) === text, `${key} has another value`);
-    this.forgetExpired();
     for (const key of keysIn("session:")) assert.ok(this.sessions.has(key), `${key} has outlived its TTL`);
     for (const [key, expiresAt] of this.sessions)
       assert.ok(found.has(key) || expiresAt < Date.now() + EXPIRY_TOLERANCE_MS, `${key} is missing`);
