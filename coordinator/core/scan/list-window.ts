@@ -94,6 +94,8 @@ export interface WindowRequest {
   readonly since?: Version;
   /** Only this part of the first slot. Old tombstones are left out. */
   readonly range?: SortedRange | undefined;
+  /** For a caller that cannot read the keys of a range on which the replicas disagree. */
+  readonly keepsTombstones?: boolean;
   /** Entries from each node, at most. */
   readonly limit: number;
   /** Nodes that refused or did not answer. They are only asked if there are no others. */
@@ -139,14 +141,14 @@ export function isIn({ from, to }: SortedRange, key: string): boolean {
 
 function listingOf(
   { epoch }: Lister,
-  { from, prefix, since, range }: WindowRequest,
+  { from, prefix, since, range, keepsTombstones = false }: WindowRequest,
   slots: readonly WindowSlot[],
 ): Listing<WindowSlot> {
   if (!range)
     return new Listing(slots, { sizes: true, ...(prefix !== "" && { prefix }), ...(since && { since }) }, from);
   const [{ slot, members }] = slots as [WindowSlot];
   // C12: members without a hint have everything that is settled, so they have the same old deletes.
-  const mayDiffer = members.some((id) => epoch.hints.has(id, slot.slot));
+  const mayDiffer = keepsTombstones || members.some((id) => epoch.hints.has(id, slot.slot));
   const leavesOut = mayDiffer ? undefined : epoch.settledUpTo();
   const { values, ...part } = range;
   return new Listing(

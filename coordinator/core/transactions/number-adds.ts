@@ -15,7 +15,7 @@ import {
   streamOf,
 } from "../../../shared/model/stream.ts";
 import { isAdd, type StreamAdd } from "../../../shared/protocol/atomic.ts";
-import { type Lister, listWindow } from "../scan/list-window.ts";
+import { type Lister, listWindow, type WindowResult } from "../scan/list-window.ts";
 import { type Content, type Current, expiryOf } from "../sequencer/apply-update.ts";
 import type { AtomicOperation } from "../sequencer/operation.ts";
 import type { Waits } from "../sequencer/waits.ts";
@@ -92,10 +92,16 @@ function* lastId(
   const range = { from: messageKey(stream, headId + 1), to, reverse: true, values: false };
   const avoid = new Set<NodeId>();
   const request = { from: { slot }, width: 1, prefix, range, limit: LISTED_KEYS_MAX, avoid, waits };
+  let keepsTombstones = false;
   while (timers.now < deadline && !ticks.ended) {
-    const window = yield* listWindow(lister, request);
+    const window: WindowResult = yield* listWindow(lister, { ...request, keepsTombstones });
     if (window.type === "listed" && (window.found.length > 0 || window.upTo.slot > slot)) {
       const kept = window.found.filter(({ tombstone, hasExpired }) => !tombstone && !hasExpired);
+      // A replica may have missed a deletion, whose tombstones the others have left out (C12).
+      if (!keepsTombstones && kept.some(({ isAgreed }) => !isAgreed)) {
+        keepsTombstones = true;
+        continue;
+      }
       return Math.max(headId, ...kept.map(({ key }) => lastIdOf(key)).filter((id) => Number.isSafeInteger(id)));
     }
     if (window.type === "refused") for (const node of window.refusals.keys()) avoid.add(node);

@@ -317,7 +317,10 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
     ["U4", "<<askedAt>> + this.ttlMs", "monotonicMs()"],
     ["U4-late", "now < this.heldUntil", "true"],
   ],
-  "coordinator/core/transactions/number-adds.ts": [["S1", "<<continued === undefined>> ?", "false"]],
+  "coordinator/core/transactions/number-adds.ts": [
+    ["S1", "<<continued === undefined>> ?", "false"],
+    ["S1-lagging", "if (<<!keepsTombstones>> &&", "false"],
+  ],
   "coordinator/core/transactions/stream-ends.ts": [["S5-series", "equal(latest.version, version)", "true"]],
   "coordinator/core/transactions/add-groups.ts": [
     ["S8", "messageCount(operation.changes, head)", "0"],

@@ -6,7 +6,7 @@ import { sleep } from "../workloads/application.ts";
 import { libraryClient } from "../workloads/library-client.ts";
 import { Process } from "../world/process.ts";
 import { CLIENT, failure, outcomeOf, withClient } from "./client-library.ts";
-import { FIRST, KEY, type Script, type ScriptedCluster, type Scripts, writes } from "./script.ts";
+import { A, FIRST, KEY, type Script, type ScriptedCluster, type Scripts, writes } from "./script.ts";
 
 const STREAM = "chat";
 
@@ -76,6 +76,22 @@ export const STREAM_SCRIPTS: Scripts = {
     },
     withRule: ["first", "second", "new"],
     withoutRule: ["first", "new"],
+  },
+
+  // A misses the deletion of a chunk, and the leader has no hint of that yet.
+  "S1-lagging": {
+    run(cluster) {
+      return withClient(cluster, async (kv) => {
+        await kv.stream(STREAM).add("old");
+        await sleep(500);
+        cluster.drop(writes({ to: [A], key: messageKey(STREAM, 1) }));
+        await kv.stream(STREAM).delete();
+        await sleep(100);
+        return (await kv.stream(STREAM).add("new")).id;
+      });
+    },
+    withRule: 1,
+    withoutRule: 2,
   },
 
   // Another client adds all the time, and its round trips are much shorter.
