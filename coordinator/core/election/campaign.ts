@@ -210,12 +210,17 @@ export function* campaign(candidate: VoterCandidate, options: CampaignOptions): 
  *
  * Addresses at which nodes have asked to join come last. There may be a copy of a voter that also
  * runs at its known address (N11).
+ *
+ * An old copy from the time when its node was the only voter is a majority by itself (N11). So a
+ * process that has seen no epoch yet waits for the other known addresses before it trusts one voter.
  */
 function* discover(candidate: VoterCandidate, known: Discovery): Coroutine<Set<string>> {
   const answered = new Set<string>();
   const asked = new Set<string>();
   let open = true;
   const enough = (): boolean => known.state !== undefined && isMajority(known.state.voters, answered);
+  const hasJustStarted = known.epoch === 0;
+  const isConclusive = (): boolean => enough() && !(hasJustStarted && known.state?.voters.length === 1);
   const inspect = (address: string): Future<Answer> => {
     asked.add(address);
     const answer = candidate.voters.inspect(address);
@@ -235,7 +240,7 @@ function* discover(candidate: VoterCandidate, known: Discovery): Coroutine<Set<s
   while (!enough()) {
     if (round.length === 0) round = unasked(candidate.voters.knownAddresses);
     if (round.length === 0) break;
-    yield* wait(gather(candidate.timers, round.map(inspect), VOTE_TIMEOUT_MS, enough));
+    yield* wait(gather(candidate.timers, round.map(inspect), VOTE_TIMEOUT_MS, isConclusive));
     round = unasked(named());
   }
   open = false;

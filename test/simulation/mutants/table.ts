@@ -279,6 +279,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
   // Addresses and handovers.
   "coordinator/core/election/standby.ts": [["V6-standby", "this.#askForAddresses()", "undefined"]],
   "coordinator/core/election/voters.ts": [["V6", "this.#addresses.clear()", "undefined"]],
+  "coordinator/core/election/campaign.ts": [["N11-only-voter", "known.epoch === 0", "false"]],
   "coordinator/core/leader.ts": [["V6-replaced", "this.#host.voters.recordAddress(node, address)", "undefined"]],
   "coordinator/core/requests/rejoin.ts": [
     ["V6-join", "if (<<hasLeft>> ||", "false"],

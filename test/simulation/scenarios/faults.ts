@@ -1,6 +1,6 @@
 // Injects faults into a running cluster: crashes, pauses, partitions, disk failures and wrong
 // clocks. Each fault heals after a while, and all of them at the end.
-import type { Member } from "../../../shared/model/cluster-state.ts";
+import { decodeState, type Member } from "../../../shared/model/cluster-state.ts";
 import { damageDisks, leaveOneDamaged } from "./damage.ts";
 import { COORDINATORS, LeaderFaults } from "./leader-faults.ts";
 import type { Message } from "../world/network.ts";
@@ -288,7 +288,8 @@ export class Faults {
   /**
    * A node starts on an old copy of its disk: in its place, or at another address while the real
    * one runs or is down. The copy is so old that all voters have recorded a later log position
-   * (N11).
+   * (N11). It is not from the time when its node was the only voter: that goes unnoticed while all
+   * others are down.
    */
   #startOldCopy(address: string): void {
     const world = this.#world;
@@ -299,7 +300,8 @@ export class Faults {
     const state = world.leader?.core?.state;
     if (!original || !member || !state) return;
     const copy = original.disk.copy(between(random, 1, original.disk.position));
-    const { identity, positionOffset } = copy.control;
+    const { identity, positionOffset, voter } = copy.control;
+    if (voter?.state && decodeState(voter.state).voters.length === 1) return;
     const marks = state.voters
       .filter(({ id }) => id !== member.id)
       .map(({ address: at }) => new Map(nodes.get(at)?.disk.control.heard).get(identity.incarnation) ?? 0);

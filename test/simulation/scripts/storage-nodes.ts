@@ -167,6 +167,32 @@ export const STORAGE_NODE_SCRIPTS: Scripts = {
     withRule: "no stale read",
     withoutRule: "stale read",
   },
+
+  // A is restored to the time when it was the only node, and answers a restarted coordinator first.
+  "N11-only-voter": {
+    members: 1,
+    run(cluster) {
+      const { world } = cluster;
+      cluster.put("old");
+      const backup = cluster.node(A).disk.copy();
+      cluster.must({ op: "addnode", node: "B", address: B });
+      cluster.must({ op: "addnode", node: "C", address: C });
+      cluster.put("new");
+      cluster.startStandby(); // unlike the leader, it has never voted
+      world.runFor(3_000); // the voters store A's log position
+      world.crashCoordinator(SECOND);
+      world.crashCoordinator(FIRST);
+      world.crashNode(A);
+      cluster.node(A).disk = backup;
+      world.startNode(A);
+      cluster.delay(150, sentBy(B, C));
+      world.startCoordinator(SECOND);
+      world.runUntil(() => world.leader !== undefined);
+      return cluster.get();
+    },
+    withRule: "new",
+    withoutRule: "old",
+  },
 };
 
 /** A is restored from a backup, B has missed the latest write, and C is slow. */
