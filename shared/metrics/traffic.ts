@@ -12,8 +12,8 @@
 import type { AppTable } from "../model/applications.ts";
 import type { HotRow, TrafficReport } from "../protocol/usage-messages.ts";
 
-const INTERVAL_MS = 10_000;
-const MINUTE_INTERVALS = 6;
+export const INTERVAL_MS = 10_000;
+export const MINUTE_INTERVALS = 6;
 /** Samples at one rate: for one application, for all together, and for each of very many. */
 const SAMPLES_MAX = 1_024;
 const SAMPLES_SHARED = 4_096;
@@ -204,6 +204,6 @@ class Sampler {
   }
 }
 
-function intervalOf(now: number): number {
+export function intervalOf(now: number): number {
   return Math.floor(now / INTERVAL_MS);
 }

@@ -8,7 +8,7 @@
 import type { KvError } from "../../../shared/errors.ts";
 import { type HistogramSnapshot, LatencyHistogram } from "../../../shared/metrics/latency-histogram.ts";
 import { SLOW_LOG_MAX, SLOW_MS } from "../../../shared/limits.ts";
-import { Traffic } from "../../../shared/metrics/traffic.ts";
+import { INTERVAL_MS, intervalOf, MINUTE_INTERVALS, Traffic } from "../../../shared/metrics/traffic.ts";
 import { AppTable } from "../../../shared/model/applications.ts";
 import type {
   BatchableRequest,
@@ -29,8 +29,6 @@ export type MeasuredOperation = (typeof MEASURED)[number];
 /** A key that was not found counts as ok. */
 export type MeasuredOutcome = (typeof METRIC_OUTCOMES)[number];
 
-const INTERVAL_MS = 10_000;
-const MINUTE_INTERVALS = 6;
 const QUARTER_HOUR_INTERVALS = 90;
 
 /** A histogram for Prometheus. */
@@ -193,10 +191,6 @@ function summaryOf(latencies: Latencies): Omit<OperationWindow, "perSecond"> {
     p99Ms: rounded(all.quantile(0.99)),
     maxMs: rounded(all.maxMs),
   };
-}
-
-function intervalOf(now: number): number {
-  return Math.floor(now / INTERVAL_MS);
 }
 
 function merge(into: Latencies, from: Latencies): void {
