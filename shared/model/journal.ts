@@ -1,5 +1,6 @@
 // The transaction journal: one hidden key per slot, which lists the slot's open transactions. It is
 // stored like any other key, so repair and migration need no special case for it.
+import { assert } from "../assert.ts";
 import { slotOf } from "./hash.ts";
 import { SLOTS } from "../limits.ts";
 import type { Version, WireValue } from "./record.ts";
@@ -28,21 +29,25 @@ export function isJournal(key: string): boolean {
   return key.charCodeAt(0) === 0x7f && key.startsWith(JOURNAL_PREFIX);
 }
 
-/** Finding the names takes 35,000 hashes, and a process rarely has a second seed. */
-let latest: { readonly seed: number; readonly names: readonly string[] } | undefined;
+/** The journal key of a slot: the prefix, plus the first number that hashes into the slot. */
+export type JournalNames = (slot: number) => string;
 
-/** The journal key of each slot: the prefix, plus the first number that hashes into the slot. */
-export function journalNames(seed: number): readonly string[] {
-  if (latest?.seed === seed) return latest.names;
-  const names: string[] = [];
-  let found = 0;
-  for (let number = 0; found < SLOTS; number++) {
-    const name = `${JOURNAL_PREFIX}${number}`;
-    const slot = slotOf(name, seed);
-    if (names[slot] !== undefined) continue;
-    names[slot] = name;
-    found++;
-  }
-  latest = { seed, names };
-  return names;
+/** All names take 35,000 hashes, and a process rarely has a second seed. */
+let latest: { readonly seed: number; readonly nameOf: JournalNames } | undefined;
+
+/** Searches only as far as it is asked to, so that the first read after `open` is quick. */
+export function journalNames(seed: number): JournalNames {
+  if (latest?.seed === seed) return latest.nameOf;
+  const names = Array.from<string | undefined>({ length: SLOTS });
+  let number = 0;
+  const nameOf = (slot: number): string => {
+    assert(slot in names, "the slot exists");
+    while (names[slot] === undefined) {
+      const name = `${JOURNAL_PREFIX}${number++}`;
+      names[slotOf(name, seed)] ??= name;
+    }
+    return names[slot];
+  };
+  latest = { seed, nameOf };
+  return nameOf;
 }

@@ -1,7 +1,7 @@
 // Tracks the keys of open transactions, from the slots' journals. A client that reads such a key
 // has to ask the leader: the transaction may be committed although the key is not written yet (Q3).
 import { isDamaged } from "../../shared/errors.ts";
-import { type JournalRecord, journalNames } from "../../shared/model/journal.ts";
+import { type JournalNames, journalNames, type JournalRecord } from "../../shared/model/journal.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { Control } from "./control.ts";
 
@@ -10,7 +10,7 @@ const NONE: ReadonlySet<string> = new Set();
 export class OpenJournals {
   readonly #engine: Engine;
   readonly #control: Control;
-  #names: readonly string[] | undefined;
+  #names: JournalNames | undefined;
   /** Caches the keys in each journal until it is written again. */
   readonly #keys = new Map<number, ReadonlySet<string>>();
   /** Journal writes that are not durable yet, with their log positions. */
@@ -44,7 +44,7 @@ export class OpenJournals {
 
   #read(slot: number): ReadonlySet<string> {
     this.#names ??= journalNames(this.#control.state.identity.seed ?? 0);
-    const value = this.#engine.read(slot, this.#names[slot] as string)?.value;
+    const value = this.#engine.read(slot, this.#names(slot))?.value;
     const records = typeof value === "string" ? (JSON.parse(value) as readonly JournalRecord[]) : [];
     const keys = records.length === 0 ? NONE : new Set(records.flatMap(({ writes }) => writes.map(([key]) => key)));
     this.#keys.set(slot, keys);

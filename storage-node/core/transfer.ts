@@ -121,8 +121,8 @@ function countedRow({ count, digest: [lane0, lane1], last }: CountedPart): Count
  * name, because a search for the prefix would first sort the keys of the whole memtable.
  */
 function listJournals(engine: Engine, slots: readonly number[], seed: number, page: ListingPage): void {
-  const names = journalNames(seed);
-  for (const slot of slots) if (engine.mayHold(slot) && !addKey(engine, slot, names[slot] as string, page)) return;
+  const nameOf = journalNames(seed);
+  for (const slot of slots) if (engine.mayHold(slot) && !addKey(engine, slot, nameOf(slot), page)) return;
 }
 
 /** Adds a key if it exists. Returns false when the page is full. */

@@ -125,7 +125,7 @@ beforeAll(async () => {
   await admin.put(LARGE, "secret".repeat(5_000));
   await admin.atomic().put("shop/a", "secret").put("shop/secret", "secret").commit();
   await admin.putMany(Array.from({ length: 12 }, (_, index) => [`blog/posts~${index}`, "1"]));
-  [journal = ""] = journalNames((await cluster.call({ op: "holders" })).seed).slice(0, 1);
+  journal = journalNames((await cluster.call({ op: "holders" })).seed)(0);
   blog = await connected(token);
   reader = await connected((await cluster.call({ op: "addtoken", app: "blog", readOnly: true })).token);
   atNode = await connected(token, cluster.nodeAddresses[0]);

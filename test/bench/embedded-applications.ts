@@ -37,8 +37,9 @@ const IN_MEMORY = `const { open } = await import(process.argv[2]);
   for (let count = 0; count < ${IN_MEMORY_STORES}; count++) await cycle();
   ms = (performance.now() - began) / ${IN_MEMORY_STORES};`;
 
-/** Only the first `open` of a day checks the whole table. */
-const ENDINGS = ["closed when idle", "closed when idle, and opened since", "killed under load"] as const;
+/** The first `open` of a day checks the whole table, and so does the first `open` of a copy. */
+const OPENED_SINCE = "closed when idle, and opened since";
+const ENDINGS = ["closed when idle", OPENED_SINCE, "killed under load"] as const;
 type Ending = (typeof ENDINGS)[number];
 
 /** The time includes loading the library, and not the start of Node.js. */
@@ -138,19 +139,16 @@ export class EmbeddedApplications implements AsyncDisposable {
     process.once("exit", this.#remove); // after Ctrl-C
   }
 
-  /** Fills a store, and leaves it in each of the `ENDINGS`. */
+  /** Fills a store, and leaves it both killed and closed. */
   async prepare(): Promise<void> {
     await kill(await this.#start(FILL, "killed under load"));
     this.#copy("killed under load", "closed when idle");
     const rest = `await new Promise((resolve) => setTimeout(resolve, ${REST_MS}));`;
     await kill(await this.#start(`${REOPEN} ${rest} await kv.close();`, "closed when idle"));
-    this.#copy("closed when idle", "closed when idle, and opened since");
-    await kill(await this.#start(`${REOPEN} await kv.close();`, "closed when idle, and opened since"));
   }
 
-  /** After a kill, `open` replays the log. So each start gets a new copy. */
   async startMs(ending: Ending): Promise<number> {
-    this.#copy(ending, "copy");
+    await this.#copyEnding(ending);
     const application = await this.#start(REOPEN, "copy");
     await kill(application);
     return application.ms;
@@ -158,7 +156,7 @@ export class EmbeddedApplications implements AsyncDisposable {
 
   /** A second process kills the holder, which has opened the same files as `startMs` does. */
   async takeoverMs(ending: Ending): Promise<number> {
-    this.#copy(ending, "copy");
+    await this.#copyEnding(ending);
     const holder = await this.#start(SHARE, "copy");
     const second = await this.#start(takingOver(holder.child.pid as number), "copy");
     await kill(second);
@@ -205,6 +203,12 @@ export class EmbeddedApplications implements AsyncDisposable {
       child.stdout.once("data", (ms) => resolve({ child, ms: Number(ms) }));
       child.once("close", () => reject(new Error(`the application on the store "${store}" has ended`)));
     });
+  }
+
+  /** After a kill, `open` replays the log. So each start gets a new copy. */
+  async #copyEnding(ending: Ending): Promise<void> {
+    this.#copy(ending === OPENED_SINCE ? "closed when idle" : ending, "copy");
+    if (ending === OPENED_SINCE) await kill(await this.#start(`${REOPEN} await kv.close();`, "copy"));
   }
 
   #copy(from: string, to: string): void {

@@ -58,7 +58,7 @@ test("series of them in two partitions starve no transaction that needs both", (
 test("the journal is emptied as soon as the keys are written", () => {
   const world = start();
   const seed = world.coordinator?.state?.seed ?? 0;
-  const journal = JSON.stringify(journalNames(seed)[slotOf("pair~", seed)]);
+  const journal = JSON.stringify(journalNames(seed)(slotOf("pair~", seed)));
   expect(world.ask(putting(PAIR, LARGEST, 2_000))).toMatchObject({ status: "ok" });
   let isEmptied = false;
   world.network.intercept = ({ message }) => {

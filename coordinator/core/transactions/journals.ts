@@ -5,7 +5,7 @@
 // transactions in a slot share one write: a group commit.
 import { all, type Coroutine, Future, gather, run, sleep, wait } from "../coroutine.ts";
 import type { KvError } from "../../../shared/errors.ts";
-import { type JournalRecord, journalNames } from "../../../shared/model/journal.ts";
+import { type JournalNames, journalNames, type JournalRecord } from "../../../shared/model/journal.ts";
 import { DEADLINE_MS_DEFAULT, JOURNAL_BYTES_MAX } from "../../../shared/limits.ts";
 import { compare, format, valueWeight, type Version, type WireValue } from "../../../shared/model/record.ts";
 import type { Timer } from "../../../shared/timers.ts";
@@ -51,7 +51,7 @@ interface Journal {
 
 export class Journals {
   readonly #epoch: Epoch;
-  readonly #seed: number;
+  readonly nameOf: JournalNames;
   /** Records in the cluster state that journals exist. Must precede the first record. */
   readonly announce: () => Future<KvError | undefined>;
   #isSweeping = false;
@@ -62,7 +62,6 @@ export class Journals {
   #removed = new Future<void>();
   /** The slots of each transaction that waits for capacity, in the order of arrival. */
   readonly #blocked = new Set<readonly number[]>();
-  #names: readonly string[] | undefined;
   /** Journals that are not known to be empty on disk. */
   readonly #journals = new Map<number, Journal>();
 
@@ -73,13 +72,8 @@ export class Journals {
    */
   constructor(epoch: Epoch, seed: number, announce: () => Future<KvError | undefined>) {
     this.#epoch = epoch;
-    this.#seed = seed;
+    this.nameOf = journalNames(seed);
     this.announce = announce;
-  }
-
-  nameOf(slot: number): string {
-    this.#names ??= journalNames(this.#seed);
-    return this.#names[slot] as string;
   }
 
   /** T9: whether every transaction that a new leader could find in the slot is newer than this. */

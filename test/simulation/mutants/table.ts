@@ -24,7 +24,8 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
     [ALWAYS, "export const PART_KEYS =", settable("PART_KEYS", "setPartKeys")],
   ],
   "shared/model/journal.ts": [
-    [ALWAYS, "latest?.seed === seed", "latest?.seed === seed && latest.names.length === SLOTS"],
+    [ALWAYS, "latest?.seed === seed", "latest?.seed === seed && latest.slots === SLOTS"],
+    [ALWAYS, "{ seed, nameOf }", "{ seed, nameOf, slots: SLOTS }"],
   ],
 
   // Storage nodes.
