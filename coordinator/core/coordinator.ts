@@ -341,7 +341,7 @@ export class Coordinator {
       role: this.#role,
       cluster: this.#cluster ?? null,
       epoch: this.#leader?.epoch.number ?? this.#otherLeader?.epoch ?? 0,
-      latest: leading && format(leading.epoch.latest),
+      latest: this.#leader && format(this.#leader.epoch.latest), // C8: a retired leader gets writes, too
       owner: this.#options.owner,
       valueBytesMax: this.#options.valueBytesMax,
       leader: leading ? this.#options.address : this.#otherLeader?.address,

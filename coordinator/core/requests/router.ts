@@ -241,8 +241,8 @@ export class Router {
     if (request.op === "ping") {
       this.#watches?.pinged(client, request);
       this.#relay?.heard(client);
-      const leading = this.#host.leader();
-      return this.#answer(client, id, leading?.active === true ? { latest: format(leading.epoch.latest) } : {}); // C8
+      const latest = this.#host.leader()?.epoch.latest;
+      return this.#answer(client, id, latest ? { latest: format(latest) } : {}); // C8
     }
     const leader = this.#leader();
     if (request.op === "clients") this.#host.listClients(client, id, this.#clientDetails(leader));

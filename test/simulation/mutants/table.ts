@@ -68,7 +68,17 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
   ],
 
   // Leadership and requests.
-  "coordinator/core/coordinator.ts": [["A4", "this.#router.tableChanged(this.#appTable)", "undefined"]],
+  "coordinator/core/coordinator.ts": [
+    ["A4", "this.#router.tableChanged(this.#appTable)", "undefined"],
+    ["C8-retired", "latest: <<this.#leader>> &&", "leading"],
+  ],
+  "coordinator/core/requests/router.ts": [
+    [
+      "C8-retired",
+      "const latest = <<this.#host.leader()?.epoch.latest>>",
+      "this.#host.leader()?.active === true && this.#host.leader().epoch.latest",
+    ],
+  ],
   "coordinator/core/alone.ts": [["C18-iterations", "Math.max(0, idleMs) + ITERATION_MS_MAX", "Infinity"]],
   "coordinator/core/election/heartbeats.ts": [
     ["A5-lease", "return <<this.#host.timers.now - this.#confirmedAt>>;", "0"],

@@ -61,6 +61,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("C8", "any", "a retry is applied without checking for its first attempt"),
   bug("C8-late", "late", "a first attempt is applied after its retry was refused"),
   bug("C8-purged", "ageing", "a retry is applied again after a jump of the clocks has purged a tombstone early"),
+  bug("C8-retired", "sporadic", "a write to a leader that shuts down ends unknown because of one from long before"),
   bug("C8-recent", "sporadic", "a write after a silence ends unknown because of one from long before"),
   bug("C8-after", "any", "a retry believes that a value of the same leader came before its first attempt"),
   bug("C9", "orphaned", "repair copies a version that only one replica holds"),

@@ -101,6 +101,35 @@ export const CLIENT_LIBRARY_SCRIPTS: Scripts = {
     withoutRule: "unknown",
   },
 
+  // The same at a leader that has retired. One client asks it with a ping, and one with its hello.
+  "C8-retired": {
+    run(cluster) {
+      const { world } = cluster;
+      return withClient(cluster, async (kv) => {
+        await kv.get(KEY);
+        await using other = libraryClient(world, new Process("other", world.timers), 10_000);
+        await Promise.all([other.increment("visits"), other.increment("orders")]);
+        await sleep(1_000);
+        world.leader?.stop();
+        await sleep(50);
+        const deliverAgain = cluster.drop(
+          ({ to, message }) => to === FIRST && !["hello", "ping"].includes(String(message["op"])),
+        );
+        await using late = libraryClient(world, new Process("late", world.timers), 10_000);
+        const counted = [kv.increment("visits"), late.increment("orders")].map((counting) =>
+          counting.then(({ value }) => value, outcomeOf),
+        );
+        await sleep(50);
+        world.crashCoordinator(FIRST);
+        deliverAgain();
+        world.startCoordinator(FIRST);
+        return await Promise.all(counted);
+      });
+    },
+    withRule: [2, 2],
+    withoutRule: ["unknown", "unknown"],
+  },
+
   // A watch has begun at "now". Its leader dies before a change or a cursor has arrived.
   "W2-start": {
     run(cluster) {
