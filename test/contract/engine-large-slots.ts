@@ -135,7 +135,7 @@ class QueueHistory {
       for (const key of keys) this.#registers.delete(key);
       return [{ type: "remove", slot: SLOT, keys }];
     }
-    const upTo: Version = [1, this.#n - this.#pick(50)];
+    const upTo: Version = [1, Math.max(0, this.#n - this.#pick(50))];
     this.#purged = highest(this.#purged, upTo);
     return [{ type: "purge", slot: SLOT, upTo }];
   }
