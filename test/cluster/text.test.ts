@@ -1,4 +1,5 @@
 // Text stays text and bytes stay bytes, whichever path stores them and whichever reads them.
+// The long run has lines of 24 MB. It is `timed`, or a node would seem dead while it parses one.
 import { createHash } from "node:crypto";
 import fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
