@@ -18,7 +18,7 @@ import { readTests, suitesOf, varyingInLongRuns } from "./test/support/runner/su
 
 const long = process.env["HOLDFAST_LONG"] === "1";
 const TIMED = long
-  ? /^test\/(?:cluster\/failover\/(?:standby|kill|topology|etcd|chaos|starved)|cluster\/import-redis\/sources|cluster\/text|clients\/failover)\.test\.ts$/
+  ? /^test\/(?:cluster\/failover\/(?:standby|kill|topology|etcd|chaos|starved)|cluster\/import-redis\/sources|cluster\/text|cluster\/memory\/budgets|applications\/tokens|clients\/failover)\.test\.ts$/
   : /^test\/cluster\/failover\/(?:standby|kill|topology|etcd|chaos)\.test\.ts$/;
 const OWN_PROCESS = /^test\/cluster\/memory\/churn\.test\.ts$/;
 const SETUP = "test/support/runner/setup.ts";

@@ -267,10 +267,8 @@ describe("an operator", () => {
     await expect(cluster.call({ op: "addapp", app: "next" })).rejects.toMatchObject(
       refusal("BAD_REQUEST", "1000 applications"),
     );
-    const former = cluster.leader.address;
-    // On a busy machine, an election with so large a state outlasts the wait for its result.
-    await cluster.call({ op: "stepdown" }).catch((error) => expect(error).toMatchObject({ code: "TIMEOUT" }));
-    await soon(() => expect(cluster.leader.address).not.toBe(former));
+    const { leader } = await cluster.call({ op: "stepdown" });
+    await soon(() => expect(cluster.leader.address).toBe(leader));
     const exported = await cluster.call({ op: "exportapps" });
     expect(exported.applications).toEqual(applications);
     await cluster.atEveryNode(token);

@@ -306,12 +306,7 @@ const HEALTHY: readonly Load[] = [
       await Promise.all(times(500, () => stream.add([])));
       await stream.add("the last");
       const replay = site.head("GET /streams/tiny?after=0");
-      // On a busy machine, some miss the deadline for their first page, and are told to retry.
-      const read = async (socket: Socket): Promise<string> => {
-        const tail = await ask(socket, replay, /the last|"code"[^}]*\}/);
-        return tail.includes('"retryable":true') ? await read(socket) : tail;
-      };
-      const tails = await each(await site.crowd("http", 1_000), read);
+      const tails = await each(await site.crowd("http", 1_000), (socket) => ask(socket, replay, /the last|"code"/));
       expect(tails.find((tail) => !tail.includes("the last"))).toBeUndefined();
     },
   },
