@@ -39,6 +39,7 @@ import { parseDuration } from "../shell/parse.ts";
 import { misplacedOptions } from "./misplaced-options.ts";
 
 export const DEFAULT_HTTP_PORT = 8001;
+export const DEFAULT_NODE_PORT = 5001;
 export const DEFAULT_REDIS_PORT = 6379;
 export const DEFAULT_HOST = "127.0.0.1";
 
@@ -71,6 +72,8 @@ interface PlainFlags {
   readonly connect?: readonly string[];
   /** For `up`: the number of storage nodes. */
   readonly nodes?: number;
+  /** For `up`: the port of node A. B has the next one, and so on. */
+  readonly nodePort?: number;
   /** For `follow`: the retention of the backup, in ms. Default: unlimited. */
   readonly keep?: number;
   readonly detach?: boolean;
@@ -233,7 +236,7 @@ const PROGRAM_COMMANDS = {
   },
   up: {
     summary: "start a whole cluster on this machine, with a shell",
-    options: ["nodes", "redis", "database-0-for", "detach", "as-copy", ...SHELL, ...SERVING],
+    options: ["nodes", "node-port", "redis", "database-0-for", "detach", "as-copy", ...SHELL, ...SERVING],
     details: `\`exit\` stops the cluster. Its data stays in ${UP_DIRECTORY}. While it runs, the same
 command restarts its dead nodes and opens another shell. Without a terminal,
 the lines of standard input are run as commands, and the cluster then runs until
@@ -395,6 +398,7 @@ function buildProgram(start: string): Command {
     .option("--to-tls-cert <file>", "certificate for the other cluster (PEM)")
     .option("--to-tls-key <file>", "key of that certificate (PEM)")
     .option("--nodes <count>", "number of storage nodes (default: all that have data, or 3)", nodesOf)
+    .option("--node-port <port>", `port of node A; B, C, … get the next ones (default: ${DEFAULT_NODE_PORT})`, portOf)
     .option("--redis [port]", `also serve Redis clients (default port: ${DEFAULT_REDIS_PORT})`, portOf)
     .option("--detach", "run in the background until `./runtime down`")
     .option("--as-copy", "this directory was copied: make its data a cluster of its own")

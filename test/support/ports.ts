@@ -28,6 +28,17 @@ export async function freePort(): Promise<number> {
   }
 }
 
+/** The first of several consecutive ports, as for `up --node-port`. */
+export async function freePortRange(count: number): Promise<number> {
+  let first = await freePort();
+  for (let last = first; last - first + 1 < count;) {
+    const next = await freePort();
+    if (next !== last + 1) first = next;
+    last = next;
+  }
+  return first;
+}
+
 /** Claims a range for this process: it listens on the first port until it ends. */
 async function claimRange(): Promise<number> {
   for (let first = PORT_MIN; first < PORT_MAX; first += PORTS) {

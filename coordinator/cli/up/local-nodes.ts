@@ -1,6 +1,7 @@
 // The storage nodes of `./runtime up`, as child processes.
 //
-// Each node has its own data directory and ports, which the next `up` uses again.
+// Each node has its own data directory and ports, which the next `up` uses again. A node's port
+// follows from its name: with `--node-port 6001`, C has 6003 whether or not there is a B.
 
 import { existsSync } from "node:fs";
 import path from "node:path";
@@ -23,10 +24,9 @@ import {
 import { logFileOf } from "../connect.ts";
 import type { RunningNode } from "./control-socket.ts";
 import { nodesWithData } from "./copied-directory.ts";
-import type { Flags } from "../flags.ts";
-import { freePortLike, isFree, knownPorts, PORT_STEP, type Ports, rememberPorts } from "./local-ports.ts";
+import { DEFAULT_NODE_PORT, type Flags } from "../flags.ts";
+import { freePortLike, isFree, knownPorts, PORT_MAX, PORT_STEP, type Ports, rememberPorts } from "./local-ports.ts";
 
-const FIRST_PORT = 5001;
 /** For metrics. */
 const FIRST_HTTP_PORT = 9001;
 const NODES_DEFAULT = 3;
@@ -86,6 +86,13 @@ export class LocalNodes {
    * @throws KvError if one cannot start. The others keep running until `stop`.
    */
   async start(count: number | undefined, isEmbedded: boolean): Promise<LocalNode[]> {
+    const { nodePort } = this.#flags;
+    if (nodePort !== undefined) {
+      // All ports first: if only some new nodes got data, the next `up` would start only those.
+      await Promise.all(nodeNames(count).map((id) => this.#unlocked(id)));
+      for (const id of nodeNames(count)) await this.#checkNamedPort(id);
+      rememberPorts("nodes", { port: nodePort });
+    }
     const first = isEmbedded ? await Promise.all(nodeNames(undefined).map((id) => this.restart(id))) : [];
     const start = async (id: NodeId): Promise<LocalNode> => first.find((node) => node.id === id) ?? this.restart(id);
     return await Promise.all(nodeNames(count).map(start));
@@ -162,7 +169,10 @@ export class LocalNodes {
     if (running) await stopProcess(running);
   }
 
-  /** Starts a node on the ports that it had, or on free ones. @throws KvError if it cannot start */
+  /**
+   * Starts a node on the port that `--node-port` names, on those that it had, or on free ones.
+   * @throws KvError if it cannot start
+   */
   restart(id: NodeId): Promise<LocalNode> {
     const starting = this.#starting.get(id) ?? this.#start(id).finally(() => this.#starting.delete(id));
     this.#starting.set(id, starting);
@@ -171,11 +181,13 @@ export class LocalNodes {
 
   async #start(id: NodeId): Promise<LocalNode> {
     await this.#unlocked(id); // only then its old ports are free
+    await this.#checkNamedPort(id);
+    const named = namedPort(this.#flags, id);
     const usual = usualPorts(id);
     const known = knownPorts(`node ${id}`);
     const wanted = { port: known.port ?? usual.port, http: known.http ?? usual.http };
-    let port = await freePortLike(wanted.port);
-    let http = this.#flags.http === false ? undefined : await freePortLike(wanted.http);
+    let port = named ?? (await freePortLike(wanted.port));
+    let http = this.#flags.http === false ? undefined : await freeMetricsPort(wanted.http);
     for (let attempt = 1; ; attempt++) {
       if (this.#stopping) throw new KvError("CANCELLED", "stopped while starting");
       const ports = { port, http };
@@ -185,7 +197,7 @@ export class LocalNodes {
       this.#ports.set(id, ports);
       const { problem } = await readyOrProblem(child);
       if (problem === undefined) {
-        if (known.port !== undefined && port !== known.port)
+        if (named === undefined && known.port !== undefined && port !== known.port)
           this.#events.warn(`Port ${known.port} is in use, so node ${id} uses ${port}.`);
         rememberPorts(`node ${id}`, ports);
         this.#keep({ id, ports, process });
@@ -194,9 +206,18 @@ export class LocalNodes {
       this.#running.delete(id);
       if (child.exitCode !== PORT_TAKEN_STATUS || attempt >= PORT_ATTEMPTS_MAX)
         throw new KvError("NODE_UNREACHABLE", `node ${id} did not start: ${problem}`);
-      if (http !== undefined && !(await isFree(http))) http = await freePortLike(http + PORT_STEP);
-      else port = await freePortLike(port + PORT_STEP);
+      if (http !== undefined && !(await isFree(http))) http = await freeMetricsPort(http + PORT_STEP);
+      else if (named === undefined) port = await freePortLike(port + PORT_STEP);
+      else await this.#checkNamedPort(id);
     }
+  }
+
+  /** @throws KvError if `--node-port` gives the node a port that it cannot have */
+  async #checkNamedPort(id: NodeId): Promise<void> {
+    const port = namedPort(this.#flags, id);
+    if (port === undefined || (await isFree(port))) return;
+    const text = `node ${id} cannot listen on port ${port}, which is in use or reserved`;
+    throw new KvError("NODE_UNREACHABLE", `${text}; free it, or choose another --node-port`);
   }
 
   /** Waits until an old process releases the lock. If it does not, the new one reports that. */
@@ -249,9 +270,40 @@ function nodeNames(count: number | undefined): NodeId[] {
   return [...new Set([...NAMES.slice(0, wanted), ...used])].sort() as NodeId[];
 }
 
-/** 5001 and 9001 for A, 5002 and 9002 for B. */
+/** @throws KvError if `--node-port` leaves no room for a node that `up` is about to start */
+export function checkNodePorts(flags: Flags): void {
+  for (const id of nodeNames(flags.nodes)) namedPort(flags, id);
+}
+
+/**
+ * The port that `--node-port` gives a node. Undefined for a node with a name of its own.
+ * @throws KvError if there is no such port, or another option names it
+ */
+function namedPort({ nodePort, port, http, redis }: Flags, id: NodeId): number | undefined {
+  if (nodePort === undefined || !NAMES.includes(id)) return undefined;
+  const named = nodePort + NAMES.indexOf(id);
+  const text = `with --node-port ${nodePort}, node ${id} would get port ${named}`;
+  if (named > PORT_MAX) throw new KvError("BAD_REQUEST", `${text}, but ports end at ${PORT_MAX}; choose a lower one`);
+  const [rival] = Object.entries({ port, http, redis }).find(([, other]) => other === named) ?? [];
+  if (rival !== undefined) throw new KvError("BAD_REQUEST", `${text}, which is that of --${rival}; change one of them`);
+  return named;
+}
+
+/** The last `--node-port` of this directory, or the default. */
+export function firstPort(): number {
+  return knownPorts("nodes").port ?? DEFAULT_NODE_PORT;
+}
+
+/** Skips the ports of the nodes, which may not be listening yet. */
+async function freeMetricsPort(wanted: number): Promise<number> {
+  const port = await freePortLike(wanted);
+  const place = port - firstPort();
+  return place >= 0 && place < NAMES.length ? await freeMetricsPort(port + PORT_STEP) : port;
+}
+
+/** By default, 5001 and 9001 for A, 5002 and 9002 for B. */
 function usualPorts(id: NodeId): { readonly port: number; readonly http: number } {
   const index = NAMES.indexOf(id);
   const place = index < 0 ? NAMES.length : index; // it has a name of its own
-  return { port: FIRST_PORT + place, http: FIRST_HTTP_PORT + place };
+  return { port: firstPort() + place, http: FIRST_HTTP_PORT + place };
 }

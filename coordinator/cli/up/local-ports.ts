@@ -1,7 +1,7 @@
 // Allocates the ports of `./runtime up`.
 //
 // `data/up/ports.json` keeps them stable across restarts, so that applications find the cluster
-// again. A port that another program has taken is replaced by a free one.
+// again. A port that another program has taken is replaced by a free one, unless the user named it.
 
 import { once } from "node:events";
 import { renameSync, writeFileSync } from "node:fs";
@@ -20,9 +20,10 @@ export interface Ports {
   readonly http: number | undefined;
 }
 
-type PortOwner = Seat | `node ${NodeId}`;
+/** "nodes" has the last `--node-port`, which new nodes follow. */
+type PortOwner = Seat | `node ${NodeId}` | "nodes";
 
-const PORT_MAX = 65_535;
+export const PORT_MAX = 65_535;
 /** The distance to the next candidate if a port is taken, so that 5101 still belongs to node A. */
 export const PORT_STEP = 100;
 const FILE = path.join(UP_DIRECTORY, "ports.json");

@@ -38,7 +38,7 @@ import {
 import type { Flags } from "../flags.ts";
 import { progressOutput } from "./growth.ts";
 import { LocalCluster } from "./local-cluster.ts";
-import { type LocalNode, nodesInUse } from "./local-nodes.ts";
+import { checkNodePorts, firstPort, type LocalNode, nodesInUse } from "./local-nodes.ts";
 import { portCommand, redisLine } from "./local-redis.ts";
 import { nodesLeftBehind, sameCommand } from "./co-supervisor.ts";
 import { listeningLine, restLine, type StartedCoordinator } from "../start.ts";
@@ -67,6 +67,7 @@ export async function up(given: Flags, [directory]: readonly string[]): Promise<
 
 async function start(flags: Flags): Promise<number> {
   checkLink();
+  checkNodePorts(flags);
   await checkStore(UP_DIRECTORY);
   if (!flags.background) await checkOnlyCopy(UP_DIRECTORY);
   if (!flags.background) process.stderr.write(shownOn(process.stderr, otherStoresText()));
@@ -153,9 +154,10 @@ function checkGrowth({ nodes = 0 }: Flags, running: RunningCluster): void {
 }
 
 /** A running cluster keeps some of the options that it began with. */
-function notYetText({ nodes, database0For }: Flags, running: RunningCluster): string {
+function notYetText({ nodes, nodePort, database0For }: Flags, running: RunningCluster): string {
   const ignored = [
     ...(nodes === undefined || nodes === running.nodes.length ? [] : [`--nodes ${nodes}`]),
+    ...(nodePort === undefined || nodePort === firstPort() ? [] : [`--node-port ${nodePort}`]),
     ...(database0For === undefined ? [] : [`--database-0-for ${database0For.join(",")}`]),
   ];
   if (ignored.length === 0) return "";

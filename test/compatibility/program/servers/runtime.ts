@@ -27,6 +27,7 @@ async function useSingleCommands({ access, address, token }: Cluster): Promise<v
   for (const line of ["--version", "demo --help"]) await askRun("runtime", line, { env });
   await askRun("runtime", "serve --state nonsense --state-password-file token", { env });
   await askRun("runtime", "recover --json", { env });
+  await askRun("runtime", "up --node-port 65535 --nodes 2", { env });
   await askRun("runtime", `shell --json --stop-on-error ${access}`, { input: "get apple\nget missing\nget apple\n" });
   for (const line of ["verify --json", "verify missing --json", "compact missing --salvage --json"])
     await askRun("runtime", line, { env });

@@ -1,0 +1,50 @@
+// `./runtime up --node-port`, with real processes.
+import fs from "node:fs";
+import path from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { freePort, freePortRange, listenOn } from "../../support/ports.ts";
+import { folder } from "../../support/processes/own-folder.ts";
+import { runtime, useProjects } from "./commands.ts";
+
+useProjects();
+
+/** The ports of the nodes that `up --detach` or `down` has named. */
+function nodePorts(out: string): number[] {
+  return [...out.matchAll(/[A-Z] \(127\.0\.0\.1:(\d+)\)/g)].map(([, port]) => Number(port));
+}
+
+test.each([
+  ["--node-port 65536", /'--node-port <port>' argument '65536' is invalid/],
+  ["--node-port 65534", /^runtime: with --node-port 65534, node C would get port 65536, but ports end at 65535; /],
+  ["--node-port 6001 --http 6002", /^runtime: with --node-port 6001, node B would get port 6002, .* of --http; /],
+])("`up --detach %s` is refused before it writes anything", async (line, words) => {
+  const { err, status } = await runtime(["up", "--detach", ...line.split(" ")]);
+  expect(err).toMatch(words);
+  expect(status).toBe(2);
+  expect(fs.readdirSync(folder)).toEqual([]);
+});
+
+test("if the port of one node is taken, no node starts", async () => {
+  const first = await freePortRange(3);
+  const stranger = await listenOn(first + 1);
+  onTestFinished(() => void stranger?.close());
+  const { err, status } = await runtime(["up", "--node-port", String(first), "--port", String(await freePort())]);
+  expect(err).toMatch(new RegExp(`^runtime: node B cannot listen on port ${first + 1}, .* another --node-port\n$`));
+  expect(status).toBe(1);
+  expect(fs.existsSync(path.join(folder, "data/up/A"))).toBe(false);
+});
+
+test("nodes move to the named ports with their data, and keep them; a new node follows them", async () => {
+  const first = await freePortRange(4);
+  const up = ["up", "--no-http", "--port", String(await freePort())];
+  const begun = await runtime([...up, "--nodes", "2", "--node-port", String(first)], { input: "put k v all\nexit\n" });
+  expect(begun.status).toBe(0);
+  // A gets the address that B had.
+  const moved = await runtime([...up, "--node-port", String(first + 1)], { input: "get k all\nexit\n" });
+  expect(moved).toEqual({ out: "k -> v\n", err: "", status: 0 });
+  const grown = await runtime([...up, "--nodes", "3", "--detach"]);
+  expect(nodePorts(grown.out)).toEqual([first + 1, first + 2, first + 3]);
+  const again = await runtime([...up, "--node-port", String(first)], { input: "get k all\n" });
+  expect(again.err).toContain(`To use --node-port ${first}, first ./runtime down.`);
+  expect(again.out).toBe("k -> v\n");
+});
