@@ -52,8 +52,8 @@ try {
   for (const app of apps)
     for (let from = 0; from < app.keys; from += 20)
       await Promise.all(Array.from({ length: 20 }, (_, index) => put(app, from + index)));
-  const orders = apps[0]?.kv.stream("orders");
-  for (let round = 0; round < 6; round++) for (const order of ORDERS) await orders?.add(order);
+  const orders = apps[0].kv.stream("orders");
+  for (let round = 0; round < 6; round++) for (const order of ORDERS) await orders.add(order);
   const load = Promise.all(apps.flatMap((app) => Array.from({ length: app.callers }, () => call(app))));
   load.catch(() => {}); // thrown below
   await sleep(LOAD_MS);

@@ -29,7 +29,7 @@ const THEMES = {
   dark: ["#151b23", "#f0f6fc", "#9198a1", "#f85149", "#3fb950", "#4493f8", "#3d444d"],
 };
 
-const [, , recording] = process.argv;
+const recording = process.argv.at(2);
 if (recording === undefined) {
   process.stderr.write("usage: node docs/record-demo.mjs <recording>\n");
   process.exit(2);

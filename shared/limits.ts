@@ -32,7 +32,7 @@ export const BATCH_OPS_MAX = 4096;
 /** Distinct keys that a transaction changes. */
 export const ATOMIC_KEYS_MAX = 128;
 /** Distinct keys that a transaction checks, whether or not it also changes them. */
-export const ATOMIC_CHECKED_KEYS_MAX = 1_000;
+export const ATOMIC_CHECKED_KEYS_MAX: number = 1_000;
 /** Entries in a transaction's list of changes, and in its list of checks. Keys may repeat. */
 export const ATOMIC_CHANGES_MAX = 1_024;
 /** What a transaction holds beside two of the largest values. */
@@ -120,7 +120,7 @@ export const FIRST_MOVE_KEYS_MAX = 1_000;
 /** A migration batch is rolled back if its slots are held for longer (M2). */
 export const HOLD_MS_MAX = 2_000;
 /** How long writes in doubt may take to settle before slots are sealed (M2). */
-export const SETTLE_MS_MAX = 200;
+export const SETTLE_MS_MAX: number = 200;
 
 /** The longest line that `import` reads, and the largest JSON input that is not NDJSON. */
 export const IMPORT_LINE_BYTES_MAX = 64 * 1024 * 1024;
@@ -140,7 +140,7 @@ export const LEADER_TIMEOUT_MS = 1_000;
 /** The same, if the leader's connection was closed. */
 export const LEADER_DISCONNECTED_MS = 100;
 /** The leader's lease: after this long without a majority of voters, new operations wait (C10). */
-export const LEASE_MS = 800;
+export const LEASE_MS: number = 800;
 /** A voter stops acknowledging heartbeats when a disk write has been pending for this long. */
 export const DISK_STALLED_MS = 1_000;
 
@@ -175,7 +175,7 @@ export const STREAM_WAITING_ADDS_MAX = 16_384;
 export const STREAM_WAITING_BYTES_MAX = 128 * 1024 * 1024;
 
 export const SCAN_LIMIT_DEFAULT = 100;
-export const SCAN_LIMIT_MAX = 1_000;
+export const SCAN_LIMIT_MAX: number = 1_000;
 /** Scan pages that a leader builds concurrently. Further ones are queued. */
 export const SCANS_MAX = 64;
 export const SCANS_WAITING_MAX = 1_000;

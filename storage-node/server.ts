@@ -5,7 +5,6 @@
 // A graceful shutdown refuses new requests, drains accepted ones for up to 5 s, and then closes the
 // sockets and the engine.
 
-import { unreachable } from "../shared/assert.ts";
 import { errorAnswer, isDamaged, KvError } from "../shared/errors.ts";
 import { STORED_LINE_BYTES_MAX } from "../shared/limits.ts";
 import { type Credentials, TOKEN_HELLO_ID, tokenHello } from "../shared/net/auth.ts";
@@ -298,9 +297,10 @@ export class NodeServer {
       else if (effect.type === "disconnect") this.#connections.get(effect.peer)?.close("its token is refused");
       else if (effect.type === "fault" || effect.type === "refused") this.#log(effect.text);
       else if (effect.type === "startEmpty") this.#startEmpty?.(effect.leader);
-      else if (effect.type === "heal")
+      else {
+        effect.type satisfies "heal";
         this.#heal?.({ id: this.id as NodeId, address: effect.address, weight: effect.weight, seeds: effect.seeds });
-      else unreachable(effect);
+      }
     }
     if (this.#node.idle) this.#whenIdle?.();
   }

@@ -150,8 +150,9 @@ export class FolderSink implements Sink {
    * than a merge would never delete a file.
    */
   async finishMerge(): Promise<void> {
-    if (this.#merge?.isFirst !== true) return;
-    await within(this.#merge.ended, FINISH_MS_MAX);
+    const merge = this.#merge;
+    if (merge?.isFirst !== true) return;
+    await within(merge.ended, FINISH_MS_MAX);
     if (this.#merge) this.#report("stopping before the old files are merged, so they are kept; let follow run longer");
   }
 

@@ -167,7 +167,7 @@ export class Follower {
     if (!reached) return;
     this.#unmarked = undefined;
     this.#markedAtMs = monotonicMs();
-    let isKnown = true;
+    let isKnown = true as boolean;
     const applications = await this.#applications.read().catch((error: unknown) => {
       if (!(error instanceof KvError)) throw error;
       this.#report(`cannot read the applications: ${error.message}`);

@@ -326,7 +326,7 @@ export class KvClient implements AsyncDisposable {
     return this.#runner.many.run({
       items: entries,
       writes: true,
-      keyOf: (pair) => this.#bulkKey(pair?.[0]),
+      keyOf: (pair) => this.#bulkKey((pair as typeof pair | null)?.[0]),
       start: (pair) =>
         Array.isArray(pair)
           ? this.put(pair[0], pair[1], options)

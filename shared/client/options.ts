@@ -4,6 +4,7 @@
 
 import { types } from "node:util";
 import { KvError } from "../errors.ts";
+import { isObject } from "../json.ts";
 import { checkClientName, resemblesAppToken } from "../model/applications.ts";
 import { isJournal } from "../model/journal.ts";
 import { DEADLINE_MS_MAX, KEY_BYTES_MAX, SCAN_LIMIT_MAX, TTL_MS_MAX } from "../limits.ts";
@@ -312,7 +313,7 @@ export function credentialsOf({ token = appTokenInEnvironment(), tls: pems, name
 /** Has getters, because an application renews its certificates by changing the object. */
 function tlsMaterialOf(pems: NonNullable<ConnectOptions["tls"]>): TlsMaterial {
   const text = (pem: string | Uint8Array): string => (types.isUint8Array(pem) ? secretText(pem) : pem);
-  const given = [pems?.ca, pems?.cert, pems?.key].map(text);
+  const given = isObject(pems) ? [pems.ca, pems.cert, pems.key].map(text) : [""];
   if (!given.every((pem) => typeof pem === "string" && pem !== ""))
     throw bad("tls needs ca, cert and key, each as PEM in a string or a Buffer");
   return {

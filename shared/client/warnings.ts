@@ -1,6 +1,8 @@
 // Warnings about calls that are probably mistakes. Released programs may make them, and must keep
 // working, so they cannot be refused.
 
+import { isObject } from "../json.ts";
+
 const warned = new Set<string>();
 
 /** Warns once per topic and process. */
@@ -20,7 +22,7 @@ export function knownOptions<Options extends object>(
   known: readonly (keyof Options & string)[],
 ): Partial<Options> {
   if (typeof options === "string") warnOnce(call, `ignores text in place of its options: ${known.join(", ")}`);
-  if (typeof options !== "object" || options === null) return {};
+  if (!isObject(options)) return {};
   const other = Object.keys(options).find((name) => !(known as readonly string[]).includes(name));
   if (other !== undefined) warnOnce(call, `ignores ${other}: it has only the options ${known.join(", ")}`);
   return Object.fromEntries(known.map((name) => [name, options[name]])) as Partial<Options>;

@@ -303,7 +303,7 @@ export class NdjsonConnection implements PausableConnection, Holder {
   close(reason: string): void {
     if (this.#state !== "open") return;
     this.#flush();
-    if (this.#state !== "open") return; // the peer was too slow
+    if (!this.open) return; // the peer was too slow
     this.#state = "closing";
     this.#reason ??= reason;
     this.#socket.end();

@@ -134,7 +134,10 @@ export class NdjsonReader {
   push(chunk: Buffer): LineRun[] {
     if (this.#mayHavePayloads && (this.#incomplete || this.unfinishedBytes > 0 || chunk.includes(BYTES_BEHIND)))
       return this.#pushMixed(chunk);
-    if (this.#stopped) return [];
+    return this.#stopped ? [] : this.#pushLines(chunk);
+  }
+
+  #pushLines(chunk: Buffer): LineRun[] {
     const end = chunk.lastIndexOf(NEWLINE) + 1;
     if (end > 0) this.#block(this.#takeTail(chunk.subarray(0, end)));
     if (!this.#stopped && end < chunk.length) this.#keepTail(end === 0 ? chunk : chunk.subarray(end));

@@ -19,7 +19,7 @@ import {
 } from "node:fs";
 import path from "node:path";
 import { type DestinationStream, type Logger, pino } from "pino";
-import { fieldsIn } from "../json.ts";
+import { fieldsIn, jsonTextOf } from "../json.ts";
 import { logTlsFilesTo } from "../net/tls-files.ts";
 
 /** Lines that are kept while the log cannot be written. Further ones are dropped. */
@@ -99,7 +99,7 @@ export function readableLine(line: string): string {
 }
 
 function wordOf(value: unknown): string {
-  return typeof value === "string" ? value : (JSON.stringify(value) ?? "");
+  return typeof value === "string" ? value : (jsonTextOf(value) ?? "");
 }
 
 /** The stack trace begins with the message. */

@@ -98,7 +98,8 @@ export function sizeOf({ checks = [], changes = [] }: Partial<AtomicRequest>): n
   for (const { key } of checks) bytes += utf8Bytes(key);
   for (const change of changes) {
     bytes += utf8Bytes(change.key) + ("value" in change ? valueBytes(change.value) : 0);
-    if ("ifValue" in change && change.ifValue !== undefined) bytes += valueBytes(change.ifValue);
+    const { ifValue }: Conditional = change;
+    if (ifValue !== undefined) bytes += valueBytes(ifValue);
   }
   return bytes;
 }

@@ -76,7 +76,7 @@ export class RangeCounts {
     let digest: Digest = EMPTY_DIGEST;
     let visited = 0;
     let [validFrom, validUntil] = [0, Infinity];
-    let isWhole = false;
+    let isWhole = false as boolean;
     const last = this.#walk({ from, to }, (key, { version, tombstone, expiresAt }) => {
       if (expiresAt !== 0 && expiresAt <= time) validFrom = Math.max(validFrom, expiresAt);
       else if (!tombstone) {

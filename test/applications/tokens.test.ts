@@ -153,7 +153,7 @@ describe("a token", () => {
     const ports = [...cluster.coordinators.map(({ address }) => address), ...cluster.nodeAddresses];
     const open = await Promise.all(ports.map((address) => openSession(address, { credentials: { token: old } })));
     let kv = before;
-    let isDone = false;
+    let isDone = false as boolean;
     let orders = 0;
     const load = (async () => {
       while (!isDone) {

@@ -35,7 +35,7 @@ async function movingList(cluster: ClusterProcess, kv: KvClient): Promise<string
 
 /** Writes keys of the list until it is stopped. Returns the longest time that one took, in ms. */
 function writing(kv: KvClient, list: string): () => Promise<number> {
-  let isOver = false;
+  let isOver = false as boolean;
   let slowestMs = 0;
   const ended = (async () => {
     for (let n = 0; !isOver; n++) {

@@ -3,6 +3,7 @@
 import { createHash } from "node:crypto";
 import fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { jsonTextOf } from "../../shared/json.ts";
 import { lineBytesMax } from "../../shared/limits.ts";
 import { fitsOlderLines } from "../../shared/model/value.ts";
 import { LONG, variants } from "../support/long.ts";
@@ -74,7 +75,7 @@ function pairsOf(sample: Sample, writer: Writer, valueBytesMax: number): { prefi
 
 /** Short enough for the message of a failed test. */
 function summary(value: unknown): string {
-  const json = JSON.stringify(value) ?? "nothing";
+  const json = jsonTextOf(value) ?? "nothing";
   return `${typeof value === "string" ? "text" : "bytes"} ${json.length} ${createHash("md5").update(json).digest("hex")}`;
 }
 

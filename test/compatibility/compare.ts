@@ -1,4 +1,5 @@
 // Judges two runs of the program: what did the earlier build answer that the later one does not?
+import { jsonTextOf } from "../../shared/json.ts";
 import type { Json, Report } from "./program/answers.ts";
 
 export interface Difference {
@@ -28,7 +29,7 @@ function changesOf(before: Json | undefined, after: Json | undefined, at: string
     return before.flatMap((item, index) => changesOf(item, after[index], `${at}[${index}]`));
   if (isObject(before) && isObject(after))
     return Object.entries(before).flatMap(([name, field]) => changesOf(field, after[name], `${at}.${name}`));
-  return before === after ? [] : [`${at}: ${JSON.stringify(before)} became ${JSON.stringify(after) ?? "absent"}`];
+  return before === after ? [] : [`${at}: ${JSON.stringify(before)} became ${jsonTextOf(after) ?? "absent"}`];
 }
 
 function isObject(value: Json | undefined): value is Record<string, Json> {

@@ -140,7 +140,7 @@ test("expensive patterns lose no message, and the leader spreads their work over
 test("an application at the limit of ports, or of waiting requests, cuts off only itself", () => {
   const cluster = new ScriptedCluster(1, new Set(), {});
   const { core, process } = cluster.world.leader as NonNullable<World["leader"]>;
-  const [blog = "", shop = ""] = ["blog", "shop"].map((app) => cluster.ask({ op: "addapp", app })?.["token"] as string);
+  const [blog = "", shop = ""] = ["blog", "shop"].map((app) => cluster.ask({ op: "addapp", app })["token"] as string);
   const from = (client: number, ...lines: object[]): CoordinatorEvent[] =>
     lines.map((line, index) => ({ type: "line", client, line: { id: 100 + index, ...line } }));
   const listening = (client: number, token: string): CoordinatorEvent[] => [

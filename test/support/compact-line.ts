@@ -6,7 +6,7 @@ import type { BatchRequest, ReadOp, WriteOp } from "../../shared/protocol/node-m
 
 /** A message of a coordinator to a node, in the form in which the node gets it. */
 export function asSent(message: object): object {
-  const { op, ops, ...rest } = message as BatchRequest;
+  const { op, ops, ...rest } = message as Omit<BatchRequest, "op"> & { readonly op: string };
   if (op !== "batch" || !Array.isArray(ops)) return message;
   const form = compactForm(ops, rest.epoch);
   if (form === undefined) return message;
@@ -22,7 +22,7 @@ function readFields({ slot, stamp, key, versionOnly }: ReadOp): unknown[] {
 }
 
 function writeFields({ slot, stamp, version, key, value, operation, expiresAt }: WriteOp): unknown[] {
-  return [slot, ...stamp, version[1], key, value, operation ?? "", expiresAt ?? 0];
+  return [slot, ...stamp, version[1], key, value, operation ?? "", (expiresAt as number | undefined) ?? 0];
 }
 
 /** A request of a client, in the compact form if it has one. */

@@ -15,10 +15,11 @@ export async function slowLink(target: string, bytesPerMs: number): Promise<Slow
   const [host = "", port] = target.split(":");
   const sockets = new Set<Socket>();
   const relay = async (from: Socket, to: Socket): Promise<void> => {
+    const isOpen = (): boolean => !to.destroyed;
     for await (const chunk of from as AsyncIterable<Buffer>)
-      for (let at = 0; at < chunk.length && !to.destroyed; at += PIECE_BYTES) {
+      for (let at = 0; at < chunk.length && isOpen(); at += PIECE_BYTES) {
         const piece = chunk.subarray(at, at + PIECE_BYTES);
-        while (link.bytesPerMs === 0 && !to.destroyed) await sleep(10);
+        while (link.bytesPerMs === 0 && isOpen()) await sleep(10);
         to.write(piece);
         await sleep(piece.length / (link.bytesPerMs || Infinity));
       }

@@ -59,7 +59,10 @@ export class Partner {
 
   /** Resolves when the partner can take over, or has failed to start. */
   async start(): Promise<void> {
-    if (this.#isStopping) return;
+    if (!this.#isStopping) await this.#startPartner();
+  }
+
+  async #startPartner(): Promise<void> {
     const child = startChild("runtime", [...sameCommand(), `--partner=${this.#seat}`], {
       execArgv: SMALL_HEAP,
       ipc: true,

@@ -359,11 +359,12 @@ export class LocalCluster {
     this.#controlSocket?.check(); // a node also exits when its data is deleted, and must stay down then
     const members = await this.#members();
     const isWanted = members === undefined || members.some((member) => member.id === id);
-    if (this.#ended || !isWanted || this.#nodes.running.some((node) => node.id === id)) return;
+    const hasEnded = (): boolean => this.#ended !== undefined;
+    if (hasEnded() || !isWanted || this.#nodes.running.some((node) => node.id === id)) return;
     try {
       await this.#nodes.restart(id);
     } catch (error) {
-      if (this.#ended) return;
+      if (hasEnded()) return;
       this.#report((error as Error).message);
       if (!(await nodesInUse()).has(id)) void this.#restartNode(id, this.#pauseOf(id));
     }

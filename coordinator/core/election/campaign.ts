@@ -77,7 +77,7 @@ export class VoterAgreement implements Agreement {
     assert(next.voters.length >= 1, "there is at least one voter");
     // A voter has promised this epoch to another candidate, and will never accept our changes in
     // it.
-    let promisedToOther = false;
+    let promisedToOther = false as boolean;
     const refused = (found: Answer): void => {
       if (found["code"] !== "OUT_PROMISED") return;
       const promised = Number(found["promised"] ?? 0);

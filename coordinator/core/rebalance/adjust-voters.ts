@@ -21,7 +21,7 @@ export function* adjustVoters(
   leaving?: string,
 ): Coroutine<void> {
   while (epoch.active()) {
-    let changed = false;
+    let changed = false as boolean;
     const accepted = yield* epoch.propose((state) => {
       const voters = nextVoters(state, conditions(leaving));
       changed = voters !== undefined;

@@ -103,8 +103,9 @@ export class Topology {
 
   /** Adds an operation to the queue. Returns its id. */
   *request(change: OperationChange, listener: ProgressListener): Coroutine<string | KvError> {
-    let refusal = checkQueue(this.#epoch.state) ?? checkChange(this.#epoch.state, change);
-    if (refusal) return refusal;
+    const invalid = checkQueue(this.#epoch.state) ?? checkChange(this.#epoch.state, change);
+    if (invalid) return invalid;
+    let refusal: KvError | undefined;
     let id = "";
     const proposed = yield* this.#epoch.propose((state) => {
       refusal = checkQueue(state); // others may have filled the queue since

@@ -331,7 +331,7 @@ export class Peers {
   *#correctRoles(peer: Peer, isCurrent: () => boolean): Coroutine<void> {
     peer.syncingRoles = true;
     while (isCurrent()) {
-      peer.rolesChanged = false;
+      peer.rolesChanged = false as boolean; // may be set again during the waits below
       const result = yield* wait(peer.ask({ op: "roles" }, TIMEOUT_MS));
       if (!isCurrent()) return;
       const isDone = result.status === "ok" && (yield* this.#installAndDrop(peer, (result as RolesResult).roles));

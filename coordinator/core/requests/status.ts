@@ -150,7 +150,8 @@ export function clockProblem(time: Pick<LeaderTime, "known" | "wrongClocks">, no
  */
 function slotsByLiveCopies({ state, peers }: Epoch, copies: number): number[] {
   const live = new Set(peers.all().flatMap((peer) => (peer.up ? [peer.id] : [])));
-  const counts = Array.from({ length: copies + 1 }, () => 0);
+  // A slot that moves has more members than copies, which may leave gaps.
+  const counts: (number | undefined)[] = Array.from({ length: copies + 1 }, () => 0);
   for (const { members } of state.slots) {
     const count = members.filter((id) => live.has(id)).length;
     counts[count] = (counts[count] ?? 0) + 1;

@@ -75,10 +75,11 @@ function cheapestChains(table: Assignment, surplus: Surplus): Step[][] {
       }
     }
   };
-  while (level.length > 0 && ends.length === 0) {
+  const isFound = (): boolean => ends.length > 0;
+  while (level.length > 0 && !isFound()) {
     const next: number[] = [];
     expand(true, level);
-    if (ends.length === 0) expand(false, next);
+    if (!isFound()) expand(false, next);
     level = next;
   }
   return ends.map((end) => chainTo(end, reachedBy));

@@ -71,9 +71,9 @@ class CountPage {
   }
 
   *fill(): Coroutine<Body | KvError> {
-    while (!this.#isAtEnd && !this.#isFull) {
+    while (!this.#isAtEnd && !this.#isFull()) {
       const reports = yield* this.#askQuorum();
-      if (!reports && this.#isFull) break;
+      if (!reports && this.#isFull()) break;
       const error = reports ? yield* this.#add(reports) : yield* this.#scanPage(undefined);
       if (!this.#leader.active) return new KvError("NOT_LEADER", "this coordinator is no longer the leader; try again");
       if (error && this.#last === undefined) return error;
@@ -87,7 +87,7 @@ class CountPage {
     return compareKeys(this.#from, this.#range.to) >= 0;
   }
 
-  get #isFull(): boolean {
+  #isFull(): boolean {
     return this.#last !== undefined && this.#leader.epoch.timers.now >= this.#endsAt;
   }
 
@@ -105,7 +105,7 @@ class CountPage {
     const op = { op: "list", slots: [slot.slot], stamps: [stamp], limit: PARTS_AT_ONCE, range } as const;
     const answers = yield* wait(all(readers.map((id) => this.#asker.waits.ask(id, op, LIST_TIMEOUT_MS))));
     const refused = readers.filter((_, index) => answers[index]?.status !== "ok");
-    const hasTime = !this.#isFull && epoch.timers.now < this.#deadline;
+    const hasTime = !this.#isFull() && epoch.timers.now < this.#deadline;
     if (hasTime && refused.some((id) => !this.#avoid.has(id))) {
       for (const id of refused) this.#avoid.add(id);
       return yield* this.#askQuorum();
@@ -124,8 +124,8 @@ class CountPage {
       else {
         const end = this.#endAfter(last);
         while (this.#from !== end) {
-          const error = this.#isFull ? undefined : yield* this.#scanPage(last);
-          if (error || this.#isFull) return error;
+          const error = this.#isFull() ? undefined : yield* this.#scanPage(last);
+          if (error || this.#isFull()) return error;
         }
       }
     }

@@ -42,7 +42,10 @@ export class Throttle {
   /** Waits for the current step, runs one step, and pauses. A step must not start another one. */
   *run<T>(work: () => Coroutine<T>): Coroutine<T> {
     while (this.#currentStep && this.clientsActive) yield* wait(this.#currentStep);
-    if (!this.clientsActive) return yield* work();
+    return yield* this.clientsActive ? this.#runAndPause(work) : work();
+  }
+
+  *#runAndPause<T>(work: () => Coroutine<T>): Coroutine<T> {
     const finished = new Future<void>();
     this.#currentStep = finished;
     try {

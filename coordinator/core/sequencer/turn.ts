@@ -269,7 +269,8 @@ class Turn implements ReplicationListener, Timing {
     this.#io = io;
     yield* io.when(() => this.#mayBegin());
     const next = this.#next;
-    if (io.interrupted) return undefined; // it begins again
+    const isInterrupted = (): boolean => io.interrupted;
+    if (isInterrupted()) return undefined; // it begins again
     if (next === undefined) this.#end();
     else if (!this.#mayBegin())
       return tooFewReplicas(next, this.#epoch.replicas.reachable(this.#slot.members), this.#needed(next));
@@ -277,7 +278,7 @@ class Turn implements ReplicationListener, Timing {
     else {
       const found = yield* this.#onlyReads ? this.#read(io, next) : this.#agree(io, next);
       if (found instanceof KvError) return found;
-      if (found && !io.interrupted) this.#finish(found);
+      if (found && !isInterrupted()) this.#finish(found);
     }
     return undefined;
   }

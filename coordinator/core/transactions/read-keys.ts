@@ -53,7 +53,7 @@ function* read(
 function expectedValues({ changes }: AtomicOperation): ReadonlyMap<string, readonly WireValue[]> {
   const expected = new Map<string, WireValue[]>();
   for (const change of changes) {
-    if (!("ifValue" in change) || change.ifValue === undefined) continue;
+    if (change.op === "increment" || change.op === "add" || change.ifValue === undefined) continue;
     expected.set(change.key, [...(expected.get(change.key) ?? []), change.ifValue]);
   }
   return expected;

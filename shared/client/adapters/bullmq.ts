@@ -8,6 +8,7 @@
 
 import { randomUUID } from "node:crypto";
 import { badRequest, KvError } from "../../errors.ts";
+import { jsonTextOf } from "../../json.ts";
 import { DEADLINE_MS_DEFAULT } from "../../limits.ts";
 import { utf8Bytes } from "../../model/record.ts";
 import { monotonicMs } from "../../process/clock.ts";
@@ -99,7 +100,7 @@ export function addJob(
   const committing = Atomic.clientOf(atomic);
   checkMatch(committing, client);
   const timestamp = processNowMs() + advancedMsOf(client);
-  const job = { name, data: JSON.stringify(data ?? {}) ?? "{}", opts, timestamp };
+  const job = { name, data: jsonTextOf(data ?? {}) ?? "{}", opts, timestamp };
   const { sizeLimit } = opts as { readonly sizeLimit?: number };
   // With BullMQ's own message, which programs may match.
   if (sizeLimit && utf8Bytes(job.data) > sizeLimit)

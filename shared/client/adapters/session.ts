@@ -227,7 +227,8 @@ export class SessionStore extends EventEmitter {
  */
 function sessionIn<Session extends SessionData>(entry: Entry): Session {
   const session = entry.json<Session>();
-  const expires = session?.cookie?.expires; // another program may have written the key
+  // Another program may have written the key.
+  const expires = (session as Partial<SessionData> | null)?.cookie?.expires;
   if (!expires || entry.ttlMs === undefined) return session;
   const end = new Date(applicationClockMs() + entry.ttlMs);
   if (end.getTime() - new Date(expires).getTime() >= EXTENSION_MS_MIN) session.cookie.expires = end.toISOString();

@@ -211,14 +211,14 @@ export class LeaderFinder {
    * ends the wait early, as a `deadline`.
    */
   async wait(deadline: Deadline): Promise<WaitResult> {
-    if (this.session !== null) return "done";
+    if (this.#hasLeader()) return "done";
     const result = await waitFor(deadline, (done) => {
       this.#waiters.add(done);
       void this.#search(); // never rejects
       return () => this.#waiters.delete(done);
     });
-    if (result === "done" && this.session === null && this.#refusal) return "deadline";
-    if (result === "deadline" && this.session === null) this.#hasTimedOut = true;
+    if (result === "done" && !this.#hasLeader() && this.#refusal) return "deadline";
+    if (result === "deadline" && !this.#hasLeader()) this.#hasTimedOut = true;
     return result;
   }
 
@@ -330,13 +330,17 @@ export class LeaderFinder {
     this.#refusal = undefined;
     const isWanted = (): boolean =>
       !this.#refusal && (this.#waiters.size > 0 || this.#hasTimedOut || this.#grant !== undefined);
-    for (let round = 1; isWanted() && this.session === null && !this.#closed; round++) {
+    for (let round = 1; isWanted() && !this.#hasLeader() && !this.#closed; round++) {
       const asked = this.#probeAll({ newerThan: -1 }).then((found) => found !== null && this.#adopt(found));
       await Promise.race([asked, pauseMs(ROUND_MS_MAX)]);
-      if (this.session === null) await pauseMs(backoffMs(round));
+      if (!this.#hasLeader()) await pauseMs(backoffMs(round));
     }
     this.#searching = false;
     for (const done of this.#waiters) done();
+  }
+
+  #hasLeader(): boolean {
+    return this.session !== null;
   }
 
   #adopt(session: Session): void {

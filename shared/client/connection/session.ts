@@ -255,6 +255,10 @@ export class Session {
    */
   async giveUpIfSilent(): Promise<void> {
     if (this.isLocal || this.#isPinging || !this.open) return;
+    await this.#pingOrGiveUp();
+  }
+
+  async #pingOrGiveUp(): Promise<void> {
     this.#isPinging = true;
     const { chunksReceived, receivedBytes } = this;
     const timeoutMs = Math.max(SILENT_MS_MAX, this.#calls.largeUntilMs - monotonicMs());
@@ -352,8 +356,7 @@ export class Session {
    * Flushes at the end of the iteration. A full line is sent at once, so the peer can start on it.
    */
   #scheduleFlush(): void {
-    if (!this.#calls.canSend) return;
-    if (this.#calls.waiting >= LINE_OPS_MAX) this.flush();
+    if (this.#calls.canSend && this.#calls.waiting >= LINE_OPS_MAX) this.flush();
     if (this.#flushScheduled || !this.#calls.canSend) return;
     this.#flushScheduled = true;
     setImmediate(() => {

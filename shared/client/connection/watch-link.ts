@@ -256,12 +256,15 @@ export class OwnLink implements WatchLink {
     this.#session = session;
     const checkSilence = silenceCheck(session, finder);
     const timer = setInterval(() => void (this.#isPaused || checkSilence()), CHECK_MS);
+    const onCursor = (answer: WatchAnswer): void => {
+      if (answer.cursor !== undefined) this.#subscription?.reached(reachedIn(session, answer, answer.cursor));
+    };
     const onAnswer = (answer: WatchAnswer): void => {
       if (!this.#subscription) return;
       this.#subscription.wasAccepted = true;
       this.pauseChanged(this.#subscription); // it may have been paused on its last link
-      this.#subscription.received(answer);
-      if (answer.cursor !== undefined) this.#subscription?.reached(reachedIn(session, answer, answer.cursor));
+      this.#subscription.received(answer); // may end the subscription
+      onCursor(answer);
     };
     try {
       const request = this.#subscription?.request();

@@ -4,6 +4,7 @@
 // a development server, for example. So `Attach` and `Attachment` can only be extended.
 
 import { badRequest } from "../../errors.ts";
+import { isObject } from "../../json.ts";
 import type { TlsMaterial, Transport } from "../../net/sockets.ts";
 import { checkOptions, credentialsOf, type Names, unknownOption } from "../options.ts";
 import type { ReadLocally } from "../reads/local-read.ts";
@@ -86,7 +87,7 @@ const PORT_MAX = 65_535;
 export function checkOpen(directory: unknown, options: OpenOptions): void {
   if (typeof directory !== "string" || directory === "" || directory.includes("\0"))
     throw badRequest('open needs the path of a directory, as in open("./data")');
-  if (typeof options !== "object" || options === null) throw badRequest("the options of open must be an object");
+  if (!isObject(options)) throw badRequest("the options of open must be an object");
   const problem = unknownOption("open", { ...options }, NAMES); // inherited names may be unknown
   if (problem !== undefined) throw badRequest(problem);
   const { timeoutMs, shared, port, http, host, token, tls } = options;
@@ -97,7 +98,7 @@ export function checkOpen(directory: unknown, options: OpenOptions): void {
   if (port !== undefined && port === http) throw badRequest(`port and http must differ, but both are ${port}`);
   if (host !== undefined && (typeof host !== "string" || host === ""))
     throw badRequest("host must be an address of this machine, such as 127.0.0.1");
-  if (tls === null) throw badRequest("tls needs ca, cert and key, each as PEM text");
+  if ((tls as unknown) === null) throw badRequest("tls needs ca, cert and key, each as PEM text");
   credentialsOf({ token, tls });
 }
 

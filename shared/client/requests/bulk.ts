@@ -6,6 +6,7 @@
 import { types } from "node:util";
 import { allSettled } from "../../all-settled.ts";
 import { KvError } from "../../errors.ts";
+import { isObject } from "../../json.ts";
 import { BULK_ORDERED_KEYS_MAX } from "../../limits.ts";
 import { CONDITIONS, givenOf } from "../../protocol/atomic.ts";
 import type { DeleteOptions, PutOptions } from "../options.ts";
@@ -24,7 +25,7 @@ export const READ_UNITS = 32 * 1024;
 const FETCH_UNITS = 256 * 1024;
 
 /** What a put or delete with these options reads. */
-export function unitsReadBy(op: "put" | "delete", options: PutOptions & DeleteOptions): number {
+export function unitsReadBy(op: "put" | "delete", options: (PutOptions & DeleteOptions) | null): number {
   const given = (names: readonly string[]): boolean => givenOf(options ?? {}, names).length > 0;
   if (given(["ifValue", "previous"])) return FETCH_UNITS;
   return given([...CONDITIONS, "keepTtl"]) || (op === "delete" && options?.found !== false) ? READ_UNITS : 0;
@@ -191,7 +192,7 @@ export class BulkRunner {
  */
 function snapshotOf<Item>(items: Iterable<Item>): Iterable<Item> {
   // A string is iterable, too, but its characters are not meant as keys.
-  if (typeof items !== "object" || items === null || !(Symbol.iterator in items))
+  if (!isObject(items) || !(Symbol.iterator in items))
     throw new KvError("BAD_REQUEST", "a call for many keys needs an array or another collection; nothing was sent");
   const isView = /^\[object (?:Array|Map|Set) Iterator\]$/.test(Object.prototype.toString.call(items));
   return !isView && Object.is(items[Symbol.iterator](), items) ? items : [...items];

@@ -50,7 +50,7 @@ export class LiveProgress {
   ): Promise<"done" | "closed" | "deadline" | "aborted"> {
     const text = versionIn(written);
     const calledAtMs = monotonicMs();
-    let hasIt = false;
+    let hasIt = false as boolean;
     const isOver = (): boolean =>
       (hasIt ||= text === undefined ? this.currentAtMs >= calledAtMs : this.#has(text)) || this.#isClosed;
     const waiters = (this.#waiters ??= new Set());

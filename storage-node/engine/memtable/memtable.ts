@@ -188,7 +188,8 @@ export class Memtable {
       if (entry === NONE) continue;
       const { rows } = this.#blockOf(entry);
       const row = rowOf(entry);
-      const chunk = this.#arena.chunk(rows[row + CHUNK] as number);
+      // An entry that has no body yet may name a chunk that does not exist.
+      const chunk = this.#arena.chunk(rows[row + CHUNK] as number) as Buffer | undefined;
       seen ^= (chunk?.[rows[row + START] as number] ?? 0) ^ (chunk?.[(rows[row + END] as number) - 1] ?? 0);
     }
     this.prefetched = seen;

@@ -97,7 +97,7 @@ export class TableCheck {
   *#readFreeList(): Check<string | undefined> {
     const free = new PageSet();
     const since = this.#table.snapshot().txn;
-    let isBroken = false;
+    let isBroken = false as boolean;
     this.#free = new PageSet();
     const hole = yield* this.#read("free", {}, (item) => {
       const runs = runsIn(item, this.#table.snapshot());

@@ -135,7 +135,7 @@ function readTrees(pages: Pages, header: Buffer): Trees | undefined {
   const [free, main] = [treeAt(header, AT.free), treeAt(header, AT.main)];
   if (!free || !main || header.readUInt16LE(AT.main + 4) !== 0) return undefined;
   const trees: Record<string, Tree> = { free, main };
-  let isCurrent = true; // each transaction rewrites the list of databases
+  let isCurrent = true as boolean; // each transaction rewrites the list of databases
   const visit = (_first: number, _count: number, txn: number): void => void (isCurrent &&= txn === pages.txn);
   for (const found of pages.walk("main", main, { visit })) {
     if (isHole(found)) return undefined;

@@ -182,7 +182,7 @@ export class LoadProcess {
     const taker = this.#taker;
     this.#taker = undefined;
     const first = taker && this.#messages.shift();
-    if (first) taker?.(first);
+    if (first) taker(first);
   }
 
   /** @throws Error if the load failed or its process ended */

@@ -249,7 +249,9 @@ export const CALLS = {
     most === undefined ? queue.removeGlobalConcurrency() : queue.setGlobalConcurrency(most as number),
   ),
   setRateLimit: call({ topic: "limits", weight: 3 }, fc.tuple(count, values.ttl), ({ queue }, [max, durationMs]) =>
-    max === undefined ? queue.removeGlobalRateLimit() : queue.setGlobalRateLimit(max, durationMs),
+    (max as number | undefined) === undefined
+      ? queue.removeGlobalRateLimit()
+      : queue.setGlobalRateLimit(max, durationMs),
   ),
   rateLimit: call({ topic: "limits", weight: 2 }, fc.tuple(values.ttl, fc.boolean()), ({ queue }, [ttlMs, asText]) =>
     queue.rateLimit((asText ? String : Number)(ttlMs) as number),

@@ -96,7 +96,8 @@ test(
     const jobs = writes("job", "confirmed").map(({ id }) => `done:${id}`);
     await until(
       "the jobs to be done",
-      async () => (await kv.getMany(jobs)).every((entry) => entry !== null) || undefined,
+      async () =>
+        (await kv.getMany(jobs)).every((result) => result.status === "fulfilled" && result.value !== null) || undefined,
       60_000,
     );
     await Promise.all([...processes.live.keys()].map((one) => processes.end(one, "SIGTERM")));

@@ -25,7 +25,7 @@ const WRITES = {
 };
 const PAUSE_MS = { count: 80, message: 300, job: 500 };
 
-let ending;
+let ending = "";
 for (const signal of ["SIGTERM", "SIGINT"]) process.on(signal, () => (ending = signal));
 
 function print(line) {

@@ -152,7 +152,7 @@ describe.each(RELEASES)("%s", (release) => {
       await start("runtime", "redis", "--port", ports.redis, "--no-http", "--connect", address);
     });
     afterAll(async () => {
-      await kv?.close();
+      await (kv as KvClient | undefined)?.close(); // the start may have failed
       await killNodes();
       claim?.close();
     });

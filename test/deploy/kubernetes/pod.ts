@@ -40,9 +40,10 @@ export class RunningPod {
     fs.writeFileSync(path.join(FOLDER, `exec-${namespace}-${name}`), `exec ${entry.map(quoted).join(" ")} "$@"\n`);
     await this.#report({ phase: "Running", podIP: network.address });
     const { command = image.command ?? [], args = [] } = this.#container;
-    for (; !this.#isStopping; this.#restarts++) {
+    const isWanted = (): boolean => !this.#isStopping;
+    for (; isWanted(); this.#restarts++) {
       await this.#runOnce([...entry, ...command, ...args], network.address);
-      if (!this.#isStopping) await sleep(RESTART_PAUSE_MS);
+      if (isWanted()) await sleep(RESTART_PAUSE_MS);
     }
     await removePodNetwork(network);
     await api("DELETE", this.#url, { gracePeriodSeconds: 0, preconditions: { uid } });

@@ -34,9 +34,10 @@ async function* verdicts(probe: IProbe | undefined, probed: Probed): AsyncGenera
   if (probe === undefined) return yield true;
   const { periodSeconds = 10, failureThreshold = 3 } = probe;
   let failures = 0;
-  while (!probed.ended.aborted) {
+  const hasEnded = (): boolean => probed.ended.aborted;
+  while (!hasEnded()) {
     failures = (await passes(probe, probed)) ? 0 : failures + 1;
-    if (probed.ended.aborted) return;
+    if (hasEnded()) return;
     if (failures === 0 || failures >= failureThreshold) yield failures === 0;
     await sleep(periodSeconds * 1_000, undefined, { signal: probed.ended }).catch(() => {});
   }

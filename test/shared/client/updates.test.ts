@@ -177,7 +177,7 @@ describe("scans", () => {
     const sizes: number[] = [];
     for (let cursor: string | undefined, more = true; more; more = cursor !== undefined) {
       const page = await kv.scanPage({ prefix: "large:", values: true, cursor });
-      sizes.push(page.entries?.length ?? 0);
+      sizes.push(page.entries.length);
       cursor = page.cursor;
     }
     expect(Math.max(...sizes)).toBe(2);

@@ -135,7 +135,7 @@ export class Faults {
       case "disk full":
         if (!node) return;
         world.trace(`disk of ${address} is full`);
-        node.disk.admission = pick(random, ["deletes", "nothing"] as const) ?? "nothing";
+        node.disk.admission = pick(random, ["deletes", "nothing"] as const);
         for (const coordinator of world.coordinators.values()) coordinator.diskFull = true;
         return this.#undo(between(random, 50, 3_000), () => {
           node.disk.admission = "puts";

@@ -225,7 +225,7 @@ export function withBursts(random: Random, scenario: Scenario): Scenario {
   const { clients } = scenario;
   // A burst counts as one operation, but has several. A longer history would take long to check.
   const operations = Math.ceil(clients.operations / 2);
-  return { ...scenario, clients: { ...clients, operations, bursts: pick(random, [0.2, 0.6]) ?? 0 } };
+  return { ...scenario, clients: { ...clients, operations, bursts: pick(random, [0.2, 0.6]) } };
 }
 
 /**

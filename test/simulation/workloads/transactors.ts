@@ -81,7 +81,7 @@ export class Transactors {
   constructor(world: World, plan: TransactorPlan) {
     this.#world = world;
     this.#plan = plan;
-    this.#largeLeft = pick(world.stream("sizes"), [0, 0, 0, 2, 4]) ?? 0;
+    this.#largeLeft = pick(world.stream("sizes"), [0, 0, 0, 2, 4]);
     const prefixed = (names: readonly string[]): string[] => names.map((name) => `${plan.prefix ?? ""}${name}`);
     this.#pair = prefixed(PAIR);
     this.#counters = prefixed(COUNTERS);
@@ -135,7 +135,7 @@ export class Transactors {
     const random = this.#world.stream("sizes");
     if (this.#largeLeft === 0 || !chance(random, 0.3)) return label;
     this.#largeLeft--;
-    const [padding, bytes] = pick(random, PADDINGS) ?? PADDINGS[0];
+    const [padding, bytes] = pick(random, PADDINGS);
     return `${label}\n`.padEnd(bytes, padding);
   }
 
@@ -283,7 +283,7 @@ export class Transactors {
       while (answer?.["status"] !== "ok") {
         if (timers.now > until)
           throw new Error(`get ${key} still failed long after the last fault: ${JSON.stringify(answer)}`);
-        answer = undefined;
+        answer = undefined as Message | undefined;
         const rpc = new RpcConnection(network, reader, this.#world.leader?.process.name ?? "");
         rpc.ask({ op: "hello", versions: [2, 2], compact: true }, () => undefined);
         rpc.ask(message, (found) => (answer = found), true);

@@ -21,7 +21,7 @@ interface Change {
 }
 
 export function shown(value: unknown): string {
-  return value === null ? "absent" : JSON.stringify(value)?.slice(0, 40);
+  return value === null ? "absent" : String(JSON.stringify(value)).slice(0, 40);
 }
 
 export class WatchedCopy {

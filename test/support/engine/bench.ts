@@ -77,7 +77,7 @@ function median(values: readonly number[]): number {
 
 /** The longest iteration of the event loop. */
 async function longestStepMs(work: Promise<unknown>): Promise<number> {
-  let isOver = false;
+  let isOver = false as boolean;
   void work.finally(() => (isOver = true));
   let longest = 0;
   for (let last = cpuMs(); !isOver;) {

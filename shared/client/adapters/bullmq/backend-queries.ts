@@ -70,7 +70,7 @@ export abstract class BackendQueries extends BackendLifecycle {
     const code = !state ? -1 : state === "completed" ? 1 : state === "failed" ? 2 : 0;
     if (!returnValue) return code;
     if (!record) return [code, `Missing key for job ${this.toKey(id)}. isFinished`];
-    const job = await readJob(this.queue, id, record);
+    const job: Partial<WholeJob> = await readJob(this.queue, id, record);
     return [code, (code === 1 ? job.returnvalue : job.failedReason) ?? ""];
   }
 

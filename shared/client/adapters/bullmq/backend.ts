@@ -3,6 +3,7 @@
 // read-only methods are in backend-queries.ts, and the life cycle is in backend-lifecycle.ts.
 // method-order.ts says which earlier calls a method waits for.
 
+import { jsonTextOf } from "../../../json.ts";
 import { addFlow, addJob as add, type FlowJob } from "./operations/add.ts";
 import {
   changeDelay,
@@ -230,7 +231,7 @@ export class BullmqBackend extends BackendQueries {
     token: string,
     fetchNext: boolean,
   ): Promise<{ result: void | unknown[]; finishedOn: number }> {
-    const value = JSON.stringify(returnValue) ?? "null";
+    const value = jsonTextOf(returnValue) ?? "null";
     const complete = async (): Promise<Finished> => {
       const ending = { token, state: "completed", value, largeResult: await storeLarge(this.queue, value) } as const;
       return await this.#finish(job, ending, retentionOf(keep ?? this.#options.removeOnComplete), fetchNext);
@@ -384,7 +385,7 @@ export class BullmqBackend extends BackendQueries {
   }
 
   async updateData({ id = "" }: MinimalJob, data: unknown): Promise<void> {
-    const text = JSON.stringify(data) ?? "{}";
+    const text = jsonTextOf(data) ?? "{}";
     await this.calls.exclusive(id, async () => {
       const largeData = await storeLarge(this.queue, text);
       const updated = this.queue.run((tx) =>

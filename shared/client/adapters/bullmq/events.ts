@@ -99,6 +99,10 @@ export class Listener implements EventSink {
     this.#bufferedChars = 0;
   }
 
+  #needsScan(): boolean {
+    return this.#resumeAfter !== undefined;
+  }
+
   /** Takes one page. */
   async #takeStored(after: string): Promise<void> {
     const [order = "", process = "", index = "-1"] = after.split("/");
@@ -115,7 +119,7 @@ export class Listener implements EventSink {
       const isTooOld = monotonicMs() - 0.99 * (EVENT_TTL_MS - ttlMs - 1) < this.#sinceMs;
       this.#take(id, isTooOld ? [] : events, id === first ? Number(index) + 1 : 0);
     }
-    if (isLast && this.#resumeAfter === undefined) return;
+    if (isLast && !this.#needsScan()) return;
     // The space sorts the position directly behind that record.
     const last = records.at(-1);
     this.#resumeAfter = last ? `${last.id} ` : after;

@@ -4,6 +4,7 @@
 // BullMQ checks few of its options. On Redis, a number may come as text, and null means "not set".
 // The functions at the end give such values the same meaning here.
 
+import { isObject } from "../../../json.ts";
 import type { JobOptions } from "./store/schema.ts";
 
 export interface BackendOptions {
@@ -63,7 +64,7 @@ export function withoutNulls<Options extends object>(options: Options): Options 
 /** @param option `removeOnComplete` or `removeOnFail` */
 export function retentionOf(option: boolean | number | KeepJobs | undefined): KeepJobs {
   if (typeof option === "number") return { count: option };
-  if (typeof option !== "object" || option === null) return { count: option ? 0 : -1 };
+  if (!isObject(option)) return { count: option ? 0 : -1 };
   const { age, count, limit } = withoutNulls(option);
   return {
     ...(age !== undefined && { age: numberOf(age, Infinity) }),

@@ -313,7 +313,7 @@ export class QueueState {
     let page = await kv.scanPage(options).catch(rethrow);
     while (page.keys.length === 0 && page.cursor !== undefined)
       page = await kv.scanPage({ ...options, cursor: page.cursor }).catch(rethrow);
-    const records = (page.entries ?? []).map((entry) => ({
+    const records = page.entries.map((entry) => ({
       id: entry.key.slice(prefix.length),
       events: entry.json<EventRecord | null>()?.events ?? [],
       ttlMs: entry.ttlMs ?? EVENT_TTL_MS,

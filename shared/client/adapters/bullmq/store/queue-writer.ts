@@ -219,7 +219,7 @@ export class QueueWriter {
     const fence = this.#fences.keyOf(this.#queueKey);
     // A cluster that cannot sort refuses `from`, before anything is written to it.
     const options = { prefix: fence, from: "", pageKeys: 1, values: true };
-    while (!(await this.#clock.sample(async () => (await kv.scanPage(options)).entries?.[0]))) {
+    while (!(await this.#clock.sample(async () => (await kv.scanPage(options)).entries[0]))) {
       this.#listed.clear(); // another process may have obliterated the queue
       await this.#fences.raise(fence);
     }
