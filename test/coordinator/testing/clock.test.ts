@@ -37,7 +37,7 @@ async function queueWithWorker(client: KvClient, name: string) {
   const done: string[] = [];
   const worker = closedLater(new Worker(name, async (job) => void done.push(job.name), { ...BULLMQ, drainDelay: 60 }));
   await worker.waitUntilReady();
-  return { queue: closedLater(new Queue(name, BULLMQ)), done };
+  return { queue: closedLater(new Queue(name, BULLMQ)), worker, done };
 }
 
 test("keys expire by the sum of all advances, whatever stops and starts", async () => {
@@ -160,7 +160,9 @@ test("a blocked worker runs a delayed job, also one of addJob, and another clust
   expect(await otherKv.get("a")).not.toBeNull();
   await other.advanceClock(2 * HOUR_MS);
   await expect.poll(() => there.done).toEqual(["first", "second"]);
-  await Promise.all([there.queue.close(), otherKv.close()]);
+  // Before their cluster. A worker that cannot store its result sleeps for `runRetryDelay`, 15 s,
+  // and closing it does not clear that timer.
+  await Promise.all([there.worker.close(), there.queue.close()]);
 });
 
 test("a job that runs during an advance completes, and its retry follows the backoff", async () => {
