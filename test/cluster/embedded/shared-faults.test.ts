@@ -16,7 +16,7 @@ import { SEED } from "../../support/seed.ts";
 
 useOwnFolders();
 
-const FAULTS = Number(process.env["FAULTS"] ?? (LONG ? 30 : 8));
+const FAULTS = Number(process.env["FAULTS"] ?? (LONG ? 30 : 4));
 const PROCESSES = Number(process.env["PROCESSES"] ?? (LONG ? 8 : 3));
 const SIGNALS = ["SIGKILL", "SIGSTOP", "SIGTERM", "SIGINT"] as const;
 const SUSPENDED_MS_MAX = 3_000;
@@ -32,16 +32,17 @@ interface Write {
 
 class Processes {
   readonly writes = new Map<string, Write>();
-  readonly live = new Map<NodeProcess, { countedFrom: number }>();
+  readonly live = new Map<NodeProcess, { countedFrom: number; workedAt: number }>();
   #started = 0;
 
   start(): void {
     const words = [path.join(folder, "data"), String(++this.#started)];
     const started = startProgram("shared-worker.mjs", words, folder, [], import.meta.dirname);
-    const progress = { countedFrom: 0 };
+    const progress = { countedFrom: 0, workedAt: 0 };
     this.live.set(started, progress);
     createInterface({ input: started.child.stdout }).on("line", (text) => {
-      const line = JSON.parse(text) as Write;
+      const line = JSON.parse(text) as Write | { kind: "work"; at: number };
+      if (line.kind === "work") return void (progress.workedAt = line.at);
       const startedAt = this.writes.get(line.id)?.at ?? line.at;
       this.writes.set(line.id, { ...line, startedAt });
       if (line.kind === "count" && line.outcome === "confirmed") progress.countedFrom = startedAt;
@@ -53,14 +54,17 @@ class Processes {
     expect(await killProcess(one, signal)).toMatchObject({ code: signal === "SIGKILL" ? null : 0, stderr: "" });
   }
 
-  /** @returns how long it took until each had confirmed a new write */
+  /** @returns how long it took until each had confirmed a new write, and taken a job */
   async resumed(): Promise<number> {
     const from = Date.now();
     const hasResumed = (): true | undefined => {
       for (const { child, said } of this.live.keys()) expect(child.exitCode, said()).toBeNull();
-      return [...this.live.values()].every(({ countedFrom }) => countedFrom >= from) || undefined;
+      return (
+        [...this.live.values()].every(({ countedFrom, workedAt }) => Math.min(countedFrom, workedAt) >= from) ||
+        undefined
+      );
     };
-    await until("every process to confirm a write", hasResumed, 60_000);
+    await until("every process to confirm a write and to take a job", hasResumed, 60_000);
     return Date.now() - from;
   }
 }
@@ -79,8 +83,9 @@ test(
       await processes.resumed();
       const live = [...processes.live.keys()];
       const holder = live.find(({ child }) => String(child.pid) === recordedPid(path.join(folder, "data/up")));
-      const victim = (random() < 0.75 ? holder : undefined) ?? pick(live);
-      const [signal, from] = [pick(SIGNALS), Date.now()];
+      // Whatever the seed, the holder gets each signal once.
+      const victim = (fault < SIGNALS.length || random() < 0.75 ? holder : undefined) ?? pick(live);
+      const [signal, from] = [SIGNALS[fault] ?? pick(SIGNALS), Date.now()];
       if (signal === "SIGSTOP") {
         victim.child.kill(signal);
         await sleep(random() * SUSPENDED_MS_MAX);
@@ -94,6 +99,7 @@ test(
       [...processes.writes.values()].filter((write) => write.kind === kind && outcomes.includes(write.outcome));
     await using kv = await open(path.join(folder, "data"), { ...PATIENT, shared: true });
     const jobs = writes("job", "confirmed").map(({ id }) => `done:${id}`);
+    expect(jobs).not.toEqual([]);
     await until(
       "the jobs to be done",
       async () =>

@@ -1,6 +1,6 @@
 // One process of shared-faults.test.ts. It counts, adds to a stream, adds jobs and works on them,
-// and prints a line of JSON before and after each write. SIGTERM closes its client, and after
-// SIGINT it ends by itself.
+// and prints a line of JSON before and after each write, and when it takes a job. SIGTERM closes its
+// client, and after SIGINT it ends by itself.
 import { writeSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Queue, setDefaultBackendFactory, Worker } from "bullmq";
@@ -11,7 +11,7 @@ const kv = await open(process.argv[2], { shared: true, timeoutMs: 60_000 });
 setDefaultBackendFactory(bullmqBackend(kv));
 const queue = new Queue("work", { connection: {} });
 const short = { lockDuration: 5_000, stalledInterval: 2_000, maxStalledCount: 1_000 };
-const worker = new Worker("work", ({ data }) => kv.put(`done:${data}`, ""), { connection: {}, ...short });
+const worker = new Worker("work", work, { connection: {}, ...short });
 for (const emitter of [queue, worker]) emitter.on("error", () => {}); // an outage is expected
 
 const WRITES = {
@@ -30,6 +30,12 @@ for (const signal of ["SIGTERM", "SIGINT"]) process.on(signal, () => (ending = s
 
 function print(line) {
   writeSync(1, `${JSON.stringify({ ...line, at: Date.now() })}\n`);
+}
+
+/** Takes long enough that one worker cannot do all the jobs. */
+async function work({ data }) {
+  print({ kind: "work", id: data, outcome: "started" });
+  await Promise.all([kv.put(`done:${data}`, ""), sleep(150)]);
 }
 
 async function repeat(kind) {
