@@ -68,7 +68,8 @@ export function startProgram(
   build = ROOT,
 ): NodeProcess {
   const [command = "", ...rest] = [...wrapper, process.execPath, path.join(build, program), ...args];
-  const env = { ...process.env, HOLDFAST_SKIP_BUILD: "1" };
+  // With extra certificates, Node.js parses all of its own as it starts, which takes 0.2 s.
+  const env = { ...process.env, HOLDFAST_SKIP_BUILD: "1", NODE_EXTRA_CA_CERTS: undefined };
   const child = spawn(command, rest, { cwd: folder, env, stdio: ["ignore", "pipe", "pipe"] });
   let stdout = "";
   let stderr = "";
