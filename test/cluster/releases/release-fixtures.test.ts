@@ -12,6 +12,7 @@ import { open } from "../../../coordinator/embedded/embedded.ts";
 import { startCluster } from "../../../coordinator/testing/cluster.ts";
 import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
 import { connect, type Entry, type KvClient } from "../../../shared/client/client.ts";
+import { openSession } from "../../../shared/client/connection/session.ts";
 import { backupNames, restored } from "../../coordinator/backup/backup-folders.ts";
 import { ask } from "../../coordinator/redis/talk.ts";
 import { PATIENT } from "../../support/patient.ts";
@@ -49,12 +50,14 @@ interface Expected {
   /** From releases with applications. These have streams and an embedded store, too. */
   readonly tokens?: Tokens;
   readonly store?: { readonly data: Entries; readonly tokens: Tokens };
+  /** From releases that store marks for purges: a key whose tombstone is older than the last one. */
+  readonly due?: string;
 }
 
 describe.each(RELEASES)("%s", (release) => {
   const fixture = path.join(FIXTURES, release);
   const expected = JSON.parse(fs.readFileSync(path.join(fixture, "expected.json"), "utf8")) as Expected;
-  const { ports, tokens, store } = expected;
+  const { ports, tokens, store, due } = expected;
   const address = `127.0.0.1:${ports.coordinator}`;
   let folder = "";
 
@@ -128,6 +131,16 @@ describe.each(RELEASES)("%s", (release) => {
       await expectStreams(kv, 9);
     });
 
+  // These releases have left it shared.
+  if (store && due !== undefined)
+    test("the embedded store opens as a shared one", async () => {
+      const copy = path.join(folder, "shared");
+      fs.mkdirSync(copy);
+      execFileSync("tar", ["-xzf", path.join(fixture, "files.tar.gz"), "-C", copy, "store"]);
+      await using kv = await open(path.join(copy, "store"), { ...PATIENT, shared: true });
+      expect(await entriesOf(kv)).toEqual(unexpired(store.data));
+    });
+
   describe("the data directories", () => {
     let claim: Awaited<ReturnType<typeof listenOn>>;
     let kv: KvClient;
@@ -161,6 +174,16 @@ describe.each(RELEASES)("%s", (release) => {
       expect(await entriesOf(kv)).toEqual(unexpired(expected.data));
       for (const key of ["user:ann", "orders~1", "expired"]) expect(await kv.get(key), key).toBeNull();
     });
+
+    if (due !== undefined)
+      test("N9: have the marks of the release, so its old tombstones are purged at once", async () => {
+        await using session = await openSession(address, PATIENT);
+        const copiesOf = async (key: string): Promise<unknown[]> =>
+          (await session.call({ op: "where", key })).replicas.map(({ status, version }) => version ?? status);
+        await expect.poll(() => copiesOf(due)).toEqual(["ok", "ok"]);
+        const version: unknown = expect.stringMatching(/^\d+\.\d+$/);
+        expect(await copiesOf("orders~1"), "deleted after the last mark").toEqual([version, version]);
+      });
 
     test("keep sorted keys in order", async () => {
       const { keys } = await kv.scanPage({ prefix: "orders~", reverse: true });
