@@ -117,8 +117,7 @@ groups:
           summary: The disk of node {{ $labels.node }} is full, so the node refuses puts.
           action: Delete data, free or add space, or add nodes.
       - alert: HoldfastDiskNearlyFull
-        # Nodes before 0.6.0 only report the free space of the disk.
-        expr: (kv_disk_writable_bytes or kv_disk_free_bytes) / kv_disk_size_bytes < 0.1
+        expr: kv_disk_writable_bytes / kv_disk_size_bytes < 0.1
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -146,7 +145,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The purge of tombstones is overdue by {{ $value | humanizeDuration }}, so deleted keys keep taking disk space.
-          action: Run status in a shell. A purge needs every replica, so start or replace the nodes that are down. If all are up, finish any upgrade, run repair, and check the logs.
+          action: Run status in a shell. A purge needs every replica, so start or replace the nodes that are down. If all are up, run repair, and check the logs.
       - alert: HoldfastCollectionFilling
         # From the HTTP port of `runtime redis`. Several ports can report the same key.
         expr: max by (cluster, namespace, key) (kv_redis_collection_fill_ratio) >= 0.5

@@ -54,9 +54,8 @@ export function wantsForwarding({ raw: { headers } }: Sent): boolean {
   return sender === "page" || (sender === undefined && headers["sec-fetch-site"] === "same-origin");
 }
 
-/** A standby of the previous release sends `application` for clients other than the console. */
 export function isFromCoordinator({ raw: { headers } }: Sent): boolean {
-  return headers[RELAY_HEADER] === "coordinator" || headers[RELAY_HEADER] === "application";
+  return headers[RELAY_HEADER] === "coordinator";
 }
 
 /** Directly, or through another coordinator. */

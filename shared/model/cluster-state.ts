@@ -139,7 +139,7 @@ const FORMAT_PURGED = 4;
 const FORMAT_ZONES = 5;
 const FORMAT_APPLICATIONS = 6;
 /** The newest that this program reads. */
-export const STATE_FORMAT = FORMAT_APPLICATIONS;
+const STATE_FORMAT = FORMAT_APPLICATIONS;
 
 function formatOf({ seed, members, operations, journals, purged, applications }: Omit<ClusterState, "slots">): number {
   if (applications) return FORMAT_APPLICATIONS;

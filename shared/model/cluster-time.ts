@@ -21,17 +21,16 @@ import { compare, equal, highest, type Pair, ZERO } from "./record.ts";
 export interface TimeReport {
   /** The cluster's time, as this process counts it. Undefined if it does not know it. */
   readonly time?: number;
-  /** The last step that this process knows of. Old versions do not send it. */
+  /** With `time`: the last step that this process knows of. */
   readonly timeStep?: Pair;
   readonly wallTime: number;
 }
 
 /** The time fields of a heartbeat. */
 export interface HeartbeatTime {
-  readonly epoch: number;
   /** Undefined: the leader does not know the time yet. */
   readonly time?: number;
-  /** The last step: the epoch of its leader, and a counter. Old versions do not send it. */
+  /** With `time`: the last step, as the epoch of its leader and a counter. */
   readonly timeStep?: Pair;
 }
 
@@ -71,11 +70,9 @@ export class FollowedTime {
   }
 
   /** Records a heartbeat, which may have been delayed. */
-  recordHeartbeat({ epoch, time, timeStep }: HeartbeatTime, now: number): void {
-    if (time === undefined) return;
+  recordHeartbeat({ time, timeStep: step }: HeartbeatTime, now: number): void {
+    if (time === undefined || step === undefined) return;
     if (this.#jumped(now)) this.#unknownUntil = now + LATE_HEARTBEATS_MS;
-    // A leader of an old version never steps the time within its epoch.
-    const step = timeStep ?? [epoch, 0];
     const order = this.#last ? compare(step, this.#last.step) : 1;
     const known = order > 0 ? -Infinity : this.#count(now); // E2
     if (order >= 0 && time > known) this.#last = { time, step, at: now, wallTime: this.#wallClock() };

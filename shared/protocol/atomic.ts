@@ -87,11 +87,6 @@ export function dependsOnKey(change: AtomicChange): boolean {
   return change.op === "put" && (change.ifAbsent === true || change.ifPresent === true || change.keepTtl === true);
 }
 
-/** Whether leaders before revision 3 refuse a change. */
-export function hasOptions(change: AtomicChange): boolean {
-  return change.op === "increment" ? change.ttlMs !== undefined : dependsOnKey(change);
-}
-
 /** The size of a transaction's keys and values. */
 export function sizeOf({ checks = [], changes = [] }: Partial<AtomicRequest>): number {
   let bytes = 0;
@@ -116,7 +111,6 @@ export function atomicBytes(checks: readonly AtomicCheck[], changes: readonly At
   throw new KvError("TOO_LARGE", `${limit}, this one has ${Math.ceil(bytes / 1024)}; nothing was changed`);
 }
 
-/** Whether a transaction was refused for its size, by this release or by the previous one. */
 export function isTooLarge(error: unknown): boolean {
-  return error instanceof KvError && (error.code === "TOO_LARGE" || error.code === "UNSUPPORTED_PROTOCOL");
+  return error instanceof KvError && error.code === "TOO_LARGE";
 }

@@ -294,7 +294,7 @@ export type OperationPhase = "queued" | "moving" | "waiting" | "cancelling" | "d
 export interface OperationStatus {
   readonly operation: string;
   readonly kind: OperationChange["op"];
-  /** The node that `addnode` adds. Older leaders omit it. */
+  /** The node that `addnode` adds. */
   readonly node?: NodeId;
   /** As typed: `addnode C 127.0.0.1:5003`. */
   readonly command: string;
@@ -440,8 +440,7 @@ export interface ClientStatus extends CallerFields {
   readonly address: string;
   /** Lines that it sent. A line can have several operations. */
   readonly requests: number;
-  /** Older leaders omit it. */
-  readonly watches?: number;
+  readonly watches: number;
   readonly receivedBytes: number;
   readonly sentBytes: number;
   /** Answers that the client has not read yet. */

@@ -5,9 +5,7 @@
 //   reads    slot, stamp epoch, stamp n, key, versionOnly (0 or 1)
 //   found    version epoch, version n, value, operation, expiresAt        one for each read
 //
-// The epoch of the writes' versions is that of the line. Leaders of earlier releases ask with
-// an empty list of reads whether the node is still at their epoch. Between clients and
-// coordinators:
+// The epoch of the writes' versions is that of the line. Between clients and coordinators:
 //
 //   rows     id, key, value, operation, ttlMs (0: none)      for a get, the value is `false`
 //   written  id, version epoch, version n                     answers to puts and deletes

@@ -356,7 +356,7 @@ export type CountedRow = readonly [count: number, lane0: number, lane1: number, 
 export interface ListResult {
   readonly status: "ok";
   readonly entries: readonly ListedRow[];
-  /** Only with `sizes`, and not from older releases: the bytes of each entry's value. */
+  /** Only with `sizes`: the bytes of each entry's value. */
   readonly sizes?: readonly number[];
   /** If there is more: the next page begins after this key. */
   readonly next?: Cursor;
@@ -372,14 +372,14 @@ export interface SlotsResult {
   readonly refused?: readonly (readonly [slot: number, code: ErrorCode])[];
 }
 
-/** `lane0` and `lane1` are the digest. Nodes of earlier releases send no purged version. */
+/** `lane0` and `lane1` are the digest. */
 type DigestRow = readonly [
   lane0: number,
   lane1: number,
   keys: number,
   tombstones: number,
   bytes: number,
-  purged?: Version,
+  purged: Version,
 ];
 
 /** A refusal has `purging` instead, if the purges of these slots are the reason (N9). */

@@ -26,7 +26,7 @@ import {
   WEIGHT_MAX,
 } from "../limits.ts";
 import type { Application } from "../model/applications.ts";
-import { type AtomicChange, type AtomicCheck, hasOptions } from "./atomic.ts";
+import type { AtomicChange, AtomicCheck } from "./atomic.ts";
 import type { WireMessage } from "./channels.ts";
 import type { Ballot, NodeId, OwnerId, WireValue } from "../model/record.ts";
 
@@ -67,16 +67,9 @@ export interface Since {
   /** The first revision that has it. */
   readonly revision: number;
   /** For a raised limit, or a new field of a list's items: whether this value needs it. */
-  readonly when?: (value: unknown, outgoing: Outgoing) => boolean;
+  readonly when?: (value: unknown) => boolean;
   /** For the refusal. Default: the name of the operation or field. */
   readonly what?: string;
-}
-
-/** A request that a client is about to send. */
-export interface Outgoing {
-  readonly request: Readonly<Record<string, unknown>>;
-  /** Whether its line is longer than that of the coordinator's largest value. */
-  readonly isLong: boolean;
 }
 
 export interface FieldSpec {
@@ -230,8 +223,8 @@ export const OPERATIONS = {
       key: KEY,
       consistency: CONSISTENCY,
       timeoutMs: TIMEOUT,
-      /** The answer may have `omitted` in place of a large value. An older leader ignores it. */
-      omitLarge: { ...FLAG, since: { revision: 3, when: (): boolean => false } },
+      /** The answer may have `omitted` in place of a large value. */
+      omitLarge: FLAG,
     },
     app: ["key", "consistency", "timeoutMs", "omitLarge"],
   },
@@ -283,16 +276,7 @@ export const OPERATIONS = {
     access: "admin",
     fields: {
       checks: { type: "checks", optional: true, about: "keys with the versions that they must have; null: absent" },
-      changes: {
-        type: "changes",
-        optional: true,
-        about: "puts, deletes and increments, applied in order",
-        since: {
-          revision: 3,
-          when: (changes: unknown): boolean => (changes as readonly AtomicChange[]).some(hasOptions),
-          what: "a condition, keepTtl or an increment's ttlMs in a transaction",
-        },
-      },
+      changes: { type: "changes", optional: true, about: "puts, deletes and increments, applied in order" },
       timeoutMs: TIMEOUT,
       ...ATTEMPT,
     },
@@ -380,7 +364,6 @@ export const OPERATIONS = {
       waitMs: { type: "integer", min: 0, max: LOCK_POLL_MS },
     },
     app: ["key", "waiter", "waitMs"],
-    since: { revision: 3 },
   },
   where: { ...VIEW, fields: { key: KEY }, app: ["key"] },
   status: VIEW,
@@ -489,7 +472,7 @@ export const OPERATIONS = {
   cancel: { kind: "topology", access: "admin", fields: { operation: { type: "text", charsMax: 16 } } },
   repair: { kind: "topology", access: "admin", fields: { node: { ...NODE, optional: true } } },
   /** Scrubs the tables of all nodes now (N13). */
-  verify: { kind: "topology", access: "admin", fields: {}, since: { revision: 3 } },
+  verify: { kind: "topology", access: "admin", fields: {} },
   stepdown: { kind: "topology", access: "admin", fields: {} },
   /** `node_server --join`: a node asks to be added. Answered like `addnode`. */
   join: {
@@ -511,8 +494,6 @@ export const OPERATIONS = {
       owner: { type: "owner" },
       address: ADDRESS,
       ballot: { type: "ballot" },
-      /** The newest format of the cluster state that the standby reads, for a leader of 0.4.0. */
-      stateFormat: { type: "integer", optional: true, min: 2, max: 1_000 },
       /** A CertificateReport, if the standby uses TLS. */
       certificate: { type: "report", optional: true },
     },

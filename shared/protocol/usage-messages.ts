@@ -31,7 +31,7 @@ export interface NodeSpace {
   readonly damage?: string;
 }
 
-/** Part of the cluster's status. Only a leader reports it, and older ones do not. */
+/** Part of the cluster's status. Only a leader reports it. */
 export interface PurgeStatus {
   /** The longest time that a slot has been due for a purge of its tombstones, under this leader. */
   readonly purgeOverdueMs?: number;

@@ -11,11 +11,11 @@
 // - 2: values can expire, and compact lines (compact.ts) have a field for it
 
 import { KvError } from "../errors.ts";
-import { isOperation, OPERATIONS, type OperationSpec, type Outgoing, type Since } from "./operations.ts";
+import { isOperation, OPERATIONS, type OperationSpec, type Since } from "./operations.ts";
 
 type Message = Readonly<Record<string, unknown>>;
 
-export const REVISION = 3;
+export const REVISION = 4;
 const REVISION_OLDEST = REVISION - 1;
 
 /** Clients up to 0.4.0 use a feature only if the `hello` of a coordinator has its flag. */
@@ -50,13 +50,12 @@ export function refusalIfTooOld(address: string, hello: Message): KvError | unde
 }
 
 /** The refusal of a request that needs a later revision than the coordinator has. */
-export function refusalIfTooNew(address: string, revision: number, outgoing: Outgoing): KvError | undefined {
-  const { request } = outgoing;
+export function refusalIfTooNew(address: string, revision: number, request: Message): KvError | undefined {
   const op = String(request["op"]);
   if (!isOperation(op)) return undefined;
   const { since, fields }: OperationSpec = OPERATIONS[op];
   const isLacking = (needs: Since | undefined, value: unknown): boolean =>
-    needs !== undefined && needs.revision > revision && value !== undefined && (needs.when?.(value, outgoing) ?? true);
+    needs !== undefined && needs.revision > revision && value !== undefined && (needs.when?.(value) ?? true);
   const field = Object.keys(fields).find((name) => isLacking(fields[name]?.since, request[name]));
   if (field === undefined && !isLacking(since, request)) return undefined;
   const what = field === undefined ? op : (fields[field]?.since?.what ?? `this use of ${field} in ${op}`);

@@ -29,9 +29,6 @@ export function hello(
     fence,
     ...facts,
     revision: REVISION,
-    // Leaders of 0.4.0 and older look for these two.
-    encodedText: true,
-    knowsApps: true,
     log: control.log,
     ...voter.leaderHint(),
   };

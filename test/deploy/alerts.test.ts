@@ -59,7 +59,7 @@ const HEALTHY: Series = {
   [bucket("0.01")]: "0+9x200",
   [bucket("1")]: "0+9x200",
   [bucket("+Inf")]: "0+9x200",
-  kv_disk_free_bytes: always(50),
+  kv_disk_writable_bytes: always(50),
   kv_disk_size_bytes: always(100),
 };
 
@@ -116,7 +116,7 @@ const CAUSES: Readonly<Record<string, readonly Series[]>> = {
     { 'kv_follower_behind_seconds{follower="backups"}': "0x20 _x180" },
   ],
   HoldfastCertificateExpires: [{ [expiry("c1")]: always(14 * DAY_S), [expiry("n1")]: always(14 * DAY_S) }],
-  HoldfastDiskNearlyFull: [{ kv_disk_free_bytes: always(9) }, { kv_disk_writable_bytes: always(9) }],
+  HoldfastDiskNearlyFull: [{ kv_disk_writable_bytes: always(9) }],
   HoldfastTableDamaged: [{ 'kv_node_damaged{node="A"}': always(1) }, { 'kv_node_damaged{node="A"}': "0x99 1 0x100" }],
   HoldfastScrubOverdue: [{ 'kv_node_scrub_age_seconds{node="A"}': always(9 * DAY_S) }],
 };

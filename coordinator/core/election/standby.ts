@@ -8,7 +8,7 @@
 
 import { LEADER_DISCONNECTED_MS, LEADER_TIMEOUT_MS } from "../../../shared/limits.ts";
 import type { CertificateReport } from "../../../shared/model/certificates.ts";
-import { type ClusterState, decodeState, STATE_FORMAT } from "../../../shared/model/cluster-state.ts";
+import { type ClusterState, decodeState } from "../../../shared/model/cluster-state.ts";
 import { type Coroutine, sleep, wait } from "../coroutine.ts";
 import type { FollowAnswer } from "../../../shared/protocol/client-messages.ts";
 import { type ClusterId, compare, type OwnerId, ZERO } from "../../../shared/model/record.ts";
@@ -209,7 +209,7 @@ export class Standby {
       const certificate = this.#host.certificate?.();
       const dueAt = timers.now + leaderTimeoutMs;
       const request = isGreeted
-        ? { op: "follow", owner, address, ballot, stateFormat: STATE_FORMAT, ...(certificate && { certificate }) }
+        ? { op: "follow", owner, address, ballot, ...(certificate && { certificate }) }
         : { op: "hello", versions: PROTOCOL_VERSIONS };
       const answer = yield* wait(link.call(request, leaderTimeoutMs));
       const refusal = isGreeted ? undefined : refusalIfTooOld(found.address, answer);

@@ -28,8 +28,8 @@ export interface SlotDigest {
   readonly keys: number;
   readonly tombstones: number;
   readonly bytes: number;
-  /** Its tombstones up to this version are purged. Undefined at a node of an earlier release. */
-  readonly purged: Version | undefined;
+  /** Its tombstones up to this version are purged. */
+  readonly purged: Version;
 }
 
 /** In the order of the request. */

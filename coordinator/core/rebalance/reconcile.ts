@@ -111,7 +111,7 @@ function* rewriteAll(
   different: readonly ComparedKey[],
   budget: RewriteBudget,
 ): Coroutine<readonly Version[]> {
-  const groups = [...valueGroups(different, (key) => newestBytes(key) ?? 0)];
+  const groups = [...valueGroups(different, newestBytes)];
   for (const { bytes } of groups) budget.need(bytes);
   const written: Version[][] = [];
   for (const { keys, bytes } of groups) {

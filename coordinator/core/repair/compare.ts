@@ -99,7 +99,7 @@ function* askDigests(epoch: Epoch, id: NodeId, asked: readonly ComparedSlot[], p
 
 /** The highest version up to which a member has purged the slot. */
 function purgedIn({ digests }: ComparedSlot): Version {
-  return [...digests.values()].reduce((found, { purged = ZERO }) => highest(found, purged), ZERO);
+  return [...digests.values()].reduce((found, { purged }) => highest(found, purged), ZERO);
 }
 
 /** Whether the members may differ only because some have missed a purge. */
@@ -107,7 +107,7 @@ function missedPurge({ moving }: Epoch, compared: ComparedSlot): boolean {
   const digests = [...compared.digests.values()];
   if (digestsAgree(digests) || moving.has(compared.slot.slot)) return false;
   const upTo = purgedIn(compared);
-  return digests.some(({ purged }) => purged !== undefined && compare(purged, upTo) < 0);
+  return digests.some(({ purged }) => compare(purged, upTo) < 0);
 }
 
 /**
@@ -118,7 +118,7 @@ function* repeatPurges({ peers }: Epoch, behind: readonly ComparedSlot[]): Corou
   const answers = behind.flatMap((compared) => {
     const upTo = purgedIn(compared);
     const op = { op: "purge", slots: [compared.slot.slot], stamp: compared.stamp, upTo, repeated: true } as const;
-    const members = [...compared.digests].filter(([, { purged = upTo }]) => compare(purged, upTo) < 0);
+    const members = [...compared.digests].filter(([, { purged }]) => compare(purged, upTo) < 0);
     return members.map(([id]) => peers.ask(id, op, DIGEST_TIMEOUT_MS));
   });
   yield* wait(all(answers));

@@ -143,7 +143,7 @@ function* deleteExpired(
   }
   const deleted: ComparedKey[] = [];
   const unsure = found.filter((each) => !writes.has(each));
-  for (const { keys } of valueGroups(unsure, (each) => newestBytes(each) ?? 0)) {
+  for (const { keys } of valueGroups(unsure, newestBytes)) {
     if (!epoch.active()) break;
     const outcomes = yield* wait(all(keys.map((each) => repairRead(epoch, readOf(each)))));
     deleted.push(...keys.filter((_, place) => outcomes[place]?.type === "value" && outcomes[place].value === null));

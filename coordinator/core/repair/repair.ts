@@ -45,7 +45,7 @@ export function* repairSlots(epoch: Epoch, slots: readonly ComparedSlot[]): Coro
   const differences = yield* isLarge ? differencesIn(epoch, first, unrepaired) : listAll(epoch, slots, unrepaired);
   let keys = 0;
   const keysAtOnce = (): number => (throttle.clientsActive ? KEYS_AT_ONCE_UNDER_LOAD : KEYS_AT_ONCE);
-  for (const { keys: group } of valueGroups(differences, bytesOf, keysAtOnce)) {
+  for (const { keys: group } of valueGroups(differences, newestBytes, keysAtOnce)) {
     if (!epoch.active()) break;
     const done = yield* throttle.run(() => repairKeys(epoch, group));
     keys += done.size;
@@ -82,12 +82,6 @@ function* differencesIn(
   if (!refusal) return keys;
   unlisted.add(compared);
   return [];
-}
-
-/** Where nodes of an older release list no size, it is that of the slot's average value. */
-function bytesOf(difference: Difference): number {
-  const held = difference.compared.digests.values();
-  return newestBytes(difference) ?? Math.max(0, ...Array.from(held, ({ keys, bytes }) => bytes / Math.max(1, keys)));
 }
 
 /** A key that differs between the members of its slot. */

@@ -51,7 +51,7 @@ function* scrubOne(epoch: Epoch, peer: Peer, round: Version, progress: (slots: n
       damage = (result as ScrubResult).damage;
       progress(scrubbed);
       if (scrubbed === SLOTS) return { peer, damage, failure: undefined };
-    } else if (result.code === "BAD_REQUEST") return { peer, damage, failure: "runs an older version: upgrade it" };
+    }
     yield* wait(sleep(timers, POLL_MS));
   }
   return { peer, damage, failure: "does not answer: start it" };

@@ -35,11 +35,6 @@ const GOLDEN_RATIO = 0.618;
 const ANNOUNCE_MS_MAX = 500;
 /** Between two attempts at a slot, because each one delays its clients. */
 const RETRY_MS = 5_000;
-/**
- * A node of 0.5.0 or earlier purges in quadratic time, and serves no request meanwhile. So a slot
- * with more tombstones waits for its upgrade.
- */
-const OLD_NODE_TOMBSTONES_MAX = 20_000;
 
 /** In ms of this leader's running time. */
 interface Due {
@@ -114,10 +109,9 @@ export class TombstoneGc {
     const wanted: number[] = [];
     for (const { slot, digests } of compared) {
       const held = [...digests.values()];
-      const mayHaveOld = held.some(({ tombstones, purged = ZERO }) => tombstones > 0 && compare(purged, upTo) < 0);
-      const wouldStall = held.some(({ tombstones, purged }) => !purged && tombstones > OLD_NODE_TOMBSTONES_MAX);
+      const mayHaveOld = held.some(({ tombstones, purged }) => tombstones > 0 && compare(purged, upTo) < 0);
       if (!mayHaveOld && held.length === slot.members.length) this.#due.delete(slot.slot);
-      if (mayHaveOld && !wouldStall) wanted.push(slot.slot);
+      if (mayHaveOld) wanted.push(slot.slot);
     }
     if (wanted.length > 0 && (yield* this.#announce(upTo)))
       yield* epoch.throttle.run(() => this.#collectIn(wanted, upTo));

@@ -52,8 +52,8 @@ function askWitnesses({ timers, peers }: Epoch, suspect: Peer): void {
   for (const { link } of witnesses.slice(0, WITNESSES)) {
     const { address, incarnation } = suspect.member;
     link.call({ op: "probe", address }, PROBE_TIMEOUT_MS).whenDone((answer) => {
-      // V6: another node may have taken the address. Witnesses of earlier releases cannot tell.
-      const isSameNode = (answer["incarnation"] ?? incarnation) === incarnation;
+      // V6: another node may have taken the address.
+      const isSameNode = answer["incarnation"] === incarnation;
       if (answer["reachable"] === true && isSameNode) suspect.reachedByWitnessAt = timers.now;
     });
   }

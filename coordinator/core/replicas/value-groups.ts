@@ -12,10 +12,10 @@ interface Group<Key> {
   readonly bytes: number;
 }
 
-/** The size of the newest value. Undefined if only nodes of an older release have it. */
-export function newestBytes(key: ComparedKey): number | undefined {
-  const sizes = newestOf(key).holders.map((id) => key.sizes[key.compared.members.indexOf(id)]);
-  return sizes.find((size) => size !== undefined);
+/** The size of the newest value, in a listing with `sizes`. */
+export function newestBytes(key: ComparedKey): number {
+  const [holder] = newestOf(key).holders;
+  return key.sizes[key.compared.members.findIndex((id) => id === holder)] ?? 0;
 }
 
 /**

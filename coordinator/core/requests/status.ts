@@ -89,7 +89,7 @@ function purgeStatus({ antiEntropy }: Leader, nodes: readonly NodeStatus[]): Pur
   const advice =
     down.length > 0
       ? `A purge needs every replica: start or replace ${down.join(", ")}`
-      : "Finish any upgrade, run repair, and check the logs";
+      : "Run repair, and check the logs";
   // The text is constant, or the console would announce it again every second.
   const purgeProblem = `more than ${PURGE_OVERDUE_WARNING_MS / 60_000} min overdue, so tombstones accumulate on disk. ${advice}`;
   return { purgeOverdueMs, purgeProblem };

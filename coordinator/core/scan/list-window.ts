@@ -51,7 +51,7 @@ export interface ListedKey {
   readonly hasOlderValue: boolean;
   /** Whether a quorum has exactly this. Then no read would find anything else (Q1). */
   readonly isAgreed: boolean;
-  /** The size of the newest value. 0 if only nodes of an older release have it. */
+  /** The size of the newest value. */
   readonly bytes: number;
   /** The value, if it was asked for. */
   readonly content: ListedContent | undefined;
@@ -214,7 +214,7 @@ function merge(compared: ComparedKey, time: number): ListedKey {
     hasExpired: isExpired({ expiresAt }, time),
     hasOlderValue,
     isAgreed,
-    bytes: newestBytes(compared) ?? 0,
+    bytes: newestBytes(compared),
     content: value === undefined ? undefined : { value, origin: origin ?? version, expiresAt },
   };
 }

@@ -162,7 +162,7 @@ function clientLines(clients: readonly ClientStatus[], context: ShellContext): r
   const rows = shown.map((client) => [
     shownAddresses(client.address),
     String(client.requests),
-    String(client.watches ?? 0),
+    String(client.watches),
     ...[client.receivedBytes, client.sentBytes, client.unreadBytes].map(sizeText),
     client.paused ? style.yellow("paused") : "",
   ]);

@@ -11,7 +11,7 @@ import { monotonicMs } from "../../process/clock.ts";
 const AGE_MS_MAX = 1_000;
 const PING_AFTER_MS = AGE_MS_MAX / 2;
 
-/** Resolves with the leader's latest version. One of the previous release does not name it. */
+/** Resolves with the leader's latest version. Another coordinator does not name it. */
 type Ping = () => Promise<string | undefined>;
 
 export class LatestVersion {

@@ -31,7 +31,6 @@ import { PROTOCOL_VERSIONS, refusalIfTooNew, refusalIfTooOld, REVISION, revision
 import { onAbort } from "../abort.ts";
 import { type Call, type CallOptions, Calls, type OnProgress, PromiseCall } from "./calls.ts";
 import { LatestVersion } from "./latest-version.ts";
-import { fitsInSomeForm } from "./line-fit.ts";
 import { batchBytesMax, LINE_OPS_MAX, requestOf, type SessionMessage } from "./wire.ts";
 
 export interface SessionOptions {
@@ -235,9 +234,7 @@ export class Session {
   /** Like `call`, but with the callbacks of `Call` instead of a promise. */
   submit(call: Call): void {
     if (this.#revision < REVISION && call.message) {
-      const request = { ...requestOf(call.message) };
-      const isLong = !fitsInSomeForm(request, lineBytesMax(this.hello.valueBytesMax));
-      const refusal = refusalIfTooNew(this.address, this.#revision, { request, isLong });
+      const refusal = refusalIfTooNew(this.address, this.#revision, { ...requestOf(call.message) });
       if (refusal) return call.failed(refusal);
     }
     // The leader would close the connection, which leaves the outcome unknown.

@@ -5,7 +5,7 @@
 // unknown outcome by looking for its messages (S3).
 import { KvError } from "../../errors.ts";
 import { DEADLINE_MS_MAX } from "../../limits.ts";
-import { headKey, lockKey } from "../../model/stream.ts";
+import { lockKey } from "../../model/stream.ts";
 import { monotonicMs, wallClockMs } from "../../process/clock.ts";
 import { sleep } from "../../process/timers.ts";
 import type { AtomicRequest } from "../../protocol/atomic.ts";
@@ -16,7 +16,6 @@ import { type Doubt, isAboutKey } from "../requests/retry.ts";
 import { encodeChunks, type NewMessage, randomId } from "./format.ts";
 import { checkIsLock } from "./lock.ts";
 import { type Finding, lookUp } from "./look-up.ts";
-import { numberHere } from "./number-here.ts";
 import type { StreamStore } from "./store.ts";
 
 const RETRY_MS = 20;
@@ -41,8 +40,6 @@ interface Attempt {
   readonly request: AtomicRequest;
   /** Its messages in the first stream. */
   readonly count: number;
-  /** Only if the leader does not number them. */
-  readonly firstId?: number;
 }
 
 export class StreamCommit {
@@ -81,7 +78,7 @@ export class StreamCommit {
     const additions = this.#wanted;
     if (additions.length === 0) return undefined;
     setInDoubt(additions, true);
-    const first = await this.#commit(this.#attemptOf(additions)).catch((error: unknown) => {
+    const first = await this.#send(this.#attemptOf(additions)).catch((error: unknown) => {
       setInDoubt(additions, isUnknown(error));
       throw error;
     });
@@ -115,17 +112,6 @@ export class StreamCommit {
   }
 
   /** @returns undefined if it has not committed, and may be tried again */
-  async #commit(attempt: Attempt): Promise<Added | undefined> {
-    try {
-      return await this.#send(attempt);
-    } catch (error) {
-      if (!(error instanceof KvError) || error.code !== "UNSUPPORTED_PROTOCOL") throw error;
-    }
-    const numbering = numberHere(this.#store, attempt.request, this.#timeoutMs);
-    const numbered = await numbering.catch((error: unknown) => this.#interrupted(error));
-    return numbered && (await this.#send({ ...attempt, ...numbered }));
-  }
-
   async #send(attempt: Attempt): Promise<Added | undefined> {
     const doubt: Doubt = {};
     const sentAtMs = wallClockMs();
@@ -148,7 +134,7 @@ export class StreamCommit {
 
   async #request(attempt: Attempt, doubt: Doubt): Promise<Added> {
     const request = { ...attempt.request, operation: attempt.id };
-    const { version, firstId = attempt.firstId } = await this.#store.commit(request, {
+    const { version, firstId } = await this.#store.commit(request, {
       timeoutMs: this.#timeoutMs,
       doubt,
     });
@@ -178,11 +164,11 @@ export class StreamCommit {
 
   /**
    * Waits until the next run is due.
-   * @throws any error but contention on a stream, such as a failed check of a caller
+   * @throws any error but a locked stream, such as a failed check of a caller
    */
   async #conflicted(error: unknown): Promise<undefined> {
     const key = conflictingKey(error);
-    const stream = this.#streams.find((name) => key === headKey(name) || key === lockKey(name));
+    const stream = this.#streams.find((name) => key === lockKey(name));
     if (stream === undefined) throw error;
     this.#interruptedAtMs = undefined;
     const options = { consistency: "quorum", timeoutMs: this.#timeoutMs } as const;

@@ -18,7 +18,7 @@ export interface FeedListener {
    * @param isRewound A known version may come again with another value (W7).
    */
   reset(isRewound: boolean): void;
-  /** The cursor that `since: "now"` stands for. An older leader does not name it. */
+  /** The cursor that `since: "now"` stands for. */
   started?(cursor: string): void;
   /** The keys have no client prefix. */
   changed(changes: readonly WatchedChange[]): void;

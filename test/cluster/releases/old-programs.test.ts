@@ -3,6 +3,7 @@
 import path from "node:path";
 import { expect, test } from "vitest";
 import { startCluster } from "../../../coordinator/testing/cluster.ts";
+import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { addApp, operatorOf } from "../../coordinator/redis/apps/shared-port.ts";
 import { ask } from "../../coordinator/redis/talk.ts";
 import { variants } from "../../support/long.ts";
@@ -85,8 +86,50 @@ async function switchOver(startFollower: Start, startSwitchover: Start): Promise
 withHistory("a client without applications is refused with their token, whose prefix it would not add", async () => {
   await using cluster = await startCluster();
   await using operator = await operatorOf(cluster);
-  const { connect } = await clientOf(buildRelease(RELEASES.fourth));
-  await expect(connect(cluster.addresses, { token: await addApp(operator, "shop") })).rejects.toThrow(
+  const old = await clientOf(buildRelease(RELEASES.fourth));
+  await expect(old.connect(cluster.addresses, { token: await addApp(operator, "shop") })).rejects.toThrow(
     "this client is too old for an application's token",
   );
+});
+
+withHistory("the locks of 538131d1, whose waiters do not queue, exclude ours", async () => {
+  await using cluster = await startCluster();
+  await using older = await (await clientOf(buildRelease(RELEASES.sixth))).connect(cluster.addresses, PATIENT);
+  const newer = await cluster.connect(PATIENT);
+  for (const [holder, other] of [
+    [older, newer],
+    [newer, older],
+  ] as const) {
+    const lock = await holder.lock("job", { ttlMs: 60_000 });
+    await expect(other.lock("job", { waitMs: 50 })).rejects.toMatchObject({ code: "LOCKED" });
+    const waiting = other.lock("job", { waitMs: 60_000 });
+    await lock.release();
+    await (await waiting).release();
+  }
+});
+
+withHistory("S2: the writers of 538131d1, which number their messages, share a stream with ours", async () => {
+  await using cluster = await startCluster();
+  const old = await clientOf(buildRelease(RELEASES.sixth));
+  const writers = await Promise.all(
+    [old.connect, old.connect, connect, connect].map((to) => to(cluster.addresses, PATIENT)),
+  );
+  const added = writers.map(() => new Map<number, string>());
+  // None starves, so each one can stay busy until all have had their share.
+  const write = async (kv: KvClient, writer: number): Promise<void> => {
+    await using client = kv;
+    const own = added[writer] as Map<number, string>;
+    while (added.some(({ size }) => size < 10)) {
+      const text = `${writer}/${own.size}`;
+      own.set((await client.stream("feed").add(text)).id, text);
+    }
+  };
+  await Promise.all(writers.map(write));
+  const expected = added.flatMap((own) => [...own]).toSorted(([one], [other]) => one - other);
+  for (const to of [old.connect, connect]) {
+    await using kv = await to(cluster.addresses, PATIENT);
+    const read = [];
+    for await (const { id, value } of kv.stream("feed").read({ after: 0, wait: false })) read.push([id, value]);
+    expect(read).toEqual(expected);
+  }
 });

@@ -3,7 +3,7 @@
 import path from "node:path";
 import { pathToFileURL } from "node:url";
 import { afterEach, describe, expect, onTestFinished, test } from "vitest";
-import { connect, type KvClient } from "../../../shared/client/client.ts";
+import { connect } from "../../../shared/client/client.ts";
 import * as limits from "../../../shared/limits.ts";
 import { type FieldSpec, OPERATIONS, type OperationSpec, type Since } from "../../../shared/protocol/operations.ts";
 import { REVISION } from "../../../shared/protocol/version.ts";
@@ -63,75 +63,6 @@ describe.skipIf(!hasReleases())("the previous release", () => {
     const fields = { limit: { type: "integer", max: 1e9 }, glob: { type: "text" } } as const;
     const later = { ...today, scan: { ...OPERATIONS.scan, fields }, rename: OPERATIONS.put };
     expect(unmarked(before, later)).toEqual(["scan.limit", "scan.glob", "rename"]);
-  });
-
-  test("refuses the options of a change, and serves the other new calls", async () => {
-    const release = buildRelease(PREVIOUS_RELEASE);
-    const cluster = await ClusterProcess.start({ build: release, nodes: 1 });
-    await using kv = await connect(cluster.address, PATIENT);
-    const commits = [
-      kv.atomic().put("a", "1", { keepTtl: true }),
-      kv.atomic().put("a", "1", { ifAbsent: true }),
-      kv.atomic().delete("a", { ifValue: "1" }),
-      kv.atomic().increment("a", 1, { ttlMs: 1_000 }),
-    ];
-    for (const changes of commits)
-      await expect(changes.commit()).rejects.toMatchObject({ code: "UNSUPPORTED_PROTOCOL" });
-    await kv.atomic().put("a", "x".repeat(100_000), { ttlMs: 60_000, ifAbsent: false }).commit();
-    expect(await kv.getMany(["a"], { consistency: "all" })).toMatchObject([{ value: { bytes: { length: 100_000 } } }]);
-    const lock = await kv.lock("job");
-    const waiting = kv.lock("job", { waitMs: 60_000 });
-    await kv.stream("feed").add(1);
-    await kv.stream("feed").delete();
-    await lock.release();
-    await (await waiting).release();
-    expect([await kv.deletePrefix("a"), (await kv.scanPage({ prefix: "feed~" })).keys]).toEqual([1, []]);
-  });
-
-  test("has locks that exclude ours", async () => {
-    const cluster = await ClusterProcess.start({ nodes: 1 });
-    const old = await previous<{ connect: typeof connect }>("client/client.js");
-    await using older = await old.connect(cluster.address, PATIENT);
-    await using newer = await connect(cluster.address, PATIENT);
-    for (const [holder, other] of [
-      [older, newer],
-      [newer, older],
-    ] as const) {
-      const lock = await holder.lock("job", { ttlMs: 60_000 });
-      await expect(other.lock("job", { waitMs: 50 })).rejects.toMatchObject({ code: "LOCKED" });
-      const waiting = other.lock("job", { waitMs: 60_000 });
-      await lock.release();
-      await (await waiting).release();
-    }
-  });
-
-  test.each([
-    ["our leader", undefined],
-    ["its leader", PREVIOUS_RELEASE],
-  ])("has writers that share a stream with ours at %s", async (_leader, release) => {
-    const cluster = await ClusterProcess.start({ nodes: 1, ...(release && { build: buildRelease(release) }) });
-    const old = await previous<{ connect: typeof connect }>("client/client.js");
-    const writers = await Promise.all(
-      [old.connect, old.connect, connect, connect].map((to) => to(cluster.address, PATIENT)),
-    );
-    const added = writers.map(() => new Map<number, string>());
-    // At our leader none starves, so each one can stay busy until all have had their share.
-    const write = async (kv: KvClient, writer: number): Promise<void> => {
-      await using client = kv;
-      const own = added[writer] as Map<number, string>;
-      while ((release ? [own] : added).some(({ size }) => size < 10)) {
-        const text = `${writer}/${own.size}`;
-        own.set((await client.stream("feed").add(text)).id, text);
-      }
-    };
-    await Promise.all(writers.map(write));
-    const expected = added.flatMap((own) => [...own]).toSorted(([one], [other]) => one - other);
-    for (const to of [old.connect, connect]) {
-      await using kv = await to(cluster.address, PATIENT);
-      const read = [];
-      for await (const { id, value } of kv.stream("feed").read({ after: 0, wait: false })) read.push([id, value]);
-      expect(read).toEqual(expected);
-    }
   });
 
   test("is sent nothing that has a since, until its leader is upgraded", async () => {

@@ -15,7 +15,7 @@ const REFUSAL = { code: "UNSUPPORTED_PROTOCOL", outcome: "failed", message: expe
 const timeoutMs = 60_000;
 const TOO_OLD = Object.values(RELEASES).filter((commit) => commit !== PREVIOUS_RELEASE);
 
-describe.skipIf(!hasReleases()).each(variants([RELEASES.fifth], TOO_OLD, 2))("servers of %s", (commit) => {
+describe.skipIf(!hasReleases()).each(variants([RELEASES.sixth], TOO_OLD, 2))("servers of %s", (commit) => {
   let cluster: ClusterProcess;
   const started: NodeProcess[] = [];
 

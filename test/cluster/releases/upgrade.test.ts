@@ -123,7 +123,7 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
     const before = await surface(old);
 
     const beside = runtime(TODAY, start);
-    if (versionOf(old) !== versionOf(TODAY)) expect(beside.err).toContain("type ./runtime down and then ./runtime up");
+    expect(beside.err).toContain("type ./runtime down and then ./runtime up");
     expect(beside.status).toBe(commit === PREVIOUS_RELEASE ? 0 : 1);
     runtime(TODAY, ["down"]);
     expect(runtime(TODAY, start)).toMatchObject({ status: 0 });
@@ -360,10 +360,6 @@ async function exchangeLargeValues(address: string, releases: readonly (typeof c
       }
   }
   await Promise.all(clients.map((client) => client.close()));
-}
-
-function versionOf(release: string): string {
-  return (JSON.parse(fs.readFileSync(path.join(release, "package.json"), "utf8")) as { version: string }).version;
 }
 
 /** The paths of all fields of a JSON document. Items of lists count as one. */

@@ -94,8 +94,7 @@ test("two coordinators that both believe that the other one leads do not forward
   });
   const [one, two] = [await serveFake(pointing), await serveFake(pointing)];
   other = two.server.address;
-  for (const sender of ["coordinator", "application"])
-    expect((await one.get("/keys/a", { "x-holdfast-relay": sender })).status).toBe(307);
+  expect((await one.get("/keys/a", { "x-holdfast-relay": "coordinator" })).status).toBe(307);
   expect(await frame(one, "standing")).toMatchObject({ role: "standby" });
 });
 

@@ -5,7 +5,7 @@ import type { PutOptions } from "../../../shared/client/options.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { followFakeTime } from "../../support/fake-time.ts";
 
-/** As at a leader of the previous release. */
+/** As if the leader did not answer. */
 const noQueue = async () => undefined;
 
 beforeEach(() => {

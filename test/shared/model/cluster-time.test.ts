@@ -154,9 +154,9 @@ describe("a new leader", () => {
 });
 
 describe("a follower's time", () => {
-  const followedAt = (time: number, timeStep?: Pair): FollowedTime => {
+  const followedAt = (time: number, timeStep: Pair): FollowedTime => {
     const followed = new FollowedTime(() => 0);
-    followed.recordHeartbeat({ epoch: 5, time, ...(timeStep && { timeStep }) }, 0);
+    followed.recordHeartbeat({ time, timeStep }, 0);
     return followed;
   };
 
@@ -164,31 +164,23 @@ describe("a follower's time", () => {
     let wallTime = 7 * HOUR;
     const followed = new FollowedTime(() => wallTime);
     expect(followed.report(0)).toEqual({ wallTime });
-    followed.recordHeartbeat({ epoch: 5, time: 5 * HOUR, timeStep: [5, 1] }, 0);
+    followed.recordHeartbeat({ time: 5 * HOUR, timeStep: [5, 1] }, 0);
     expect(followed.report(0)).toEqual({ time: 5 * HOUR, timeStep: [5, 1], wallTime });
     wallTime += 8 * HOUR;
     expect(followed.report(10)).toEqual({ wallTime });
     // This one may be from before the sleep.
-    followed.recordHeartbeat({ epoch: 5, time: 5 * HOUR + 200, timeStep: [5, 1] }, 20);
+    followed.recordHeartbeat({ time: 5 * HOUR + 200, timeStep: [5, 1] }, 20);
     expect([followed.at(20), followed.at(4_000)]).toEqual([undefined, undefined]); // its leader may be gone
-    followed.recordHeartbeat({ epoch: 5, time: 13 * HOUR, timeStep: [5, 2] }, 420);
+    followed.recordHeartbeat({ time: 13 * HOUR, timeStep: [5, 2] }, 420);
     expect(followed.report(420)).toEqual({ time: 13 * HOUR, timeStep: [5, 2], wallTime });
   });
 
   test("goes back only with a higher number", () => {
     const followed = followedAt(20 * HOUR, [5, 2]);
-    followed.recordHeartbeat({ epoch: 5, time: 12 * HOUR, timeStep: [5, 2] }, 0);
-    followed.recordHeartbeat({ epoch: 5, time: 21 * HOUR, timeStep: [5, 1] }, 0);
+    followed.recordHeartbeat({ time: 12 * HOUR, timeStep: [5, 2] }, 0);
+    followed.recordHeartbeat({ time: 21 * HOUR, timeStep: [5, 1] }, 0);
     expect(followed.at(0)).toBe(20 * HOUR);
-    followed.recordHeartbeat({ epoch: 6, time: 12 * HOUR, timeStep: [6, 1] }, 0);
-    expect(followed.at(0)).toBe(12 * HOUR);
-  });
-
-  test("follows a leader that does not number its steps", () => {
-    const followed = followedAt(20 * HOUR, [5, 2]);
-    followed.recordHeartbeat({ epoch: 6, time: 12 * HOUR }, 0);
-    expect(followed.at(0)).toBe(12 * HOUR);
-    followed.recordHeartbeat({ epoch: 6, time: 11 * HOUR }, 0);
+    followed.recordHeartbeat({ time: 12 * HOUR, timeStep: [6, 1] }, 0);
     expect(followed.at(0)).toBe(12 * HOUR);
   });
 
@@ -201,7 +193,7 @@ describe("a follower's time", () => {
         delaysMs.forEach((delayMs, index) => {
           const now = index * 200;
           run(leader, now, now, { A: 12 * HOUR + apart, B: 12 * HOUR + apart, C: 12 * HOUR + apart });
-          arriving.push({ at: now + delayMs, sign: { epoch: EPOCH, ...leader.heartbeatTime(now) } });
+          arriving.push({ at: now + delayMs, sign: leader.heartbeatTime(now) });
         });
         let wallTime = 0;
         const followed = new FollowedTime(() => wallTime);

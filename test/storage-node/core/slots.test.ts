@@ -34,6 +34,15 @@ function roleOf(node: NodeBench): Message {
   return { role, stamp, since, copied };
 }
 
+const HEARTBEAT = {
+  op: "heartbeat",
+  cluster: CLUSTER,
+  epoch: 1,
+  owner: CLUSTER,
+  leader: "127.0.0.1:7401",
+  timeStep: [1, 0],
+};
+
 describe("N6", () => {
   test.each([
     ["reads", read(FIRST)],
@@ -126,17 +135,15 @@ describe("N6", () => {
     node.crash();
     node.greet();
     expect(node.settle({ op: "read", key: KEY })).toMatchObject({ code: "NOT_OWNER" });
-    const heartbeat = { op: "heartbeat", cluster: CLUSTER, epoch: 1, owner: CLUSTER, leader: "127.0.0.1:7401" };
-    node.settle({ ...heartbeat, time: 999 });
+    node.settle({ ...HEARTBEAT, time: 999 });
     expect(node.settle({ op: "read", key: KEY })).toMatchObject({ value: "session", expiresAt: 1_000 });
-    node.settle({ ...heartbeat, time: 1_000 });
+    node.settle({ ...HEARTBEAT, time: 1_000 });
     expect(node.settle({ op: "read", key: KEY })).toMatchObject({ value: null });
   });
 
   test("E2: a write carries the time, so that no reader gets a longer TTL than the writer set", () => {
     const node = NodeBench.member();
-    const heartbeat = { op: "heartbeat", cluster: CLUSTER, epoch: 1, owner: CLUSTER, leader: "127.0.0.1:7401" };
-    node.settle({ ...heartbeat, time: 1_000 }); // it was on its way for 60 ms
+    node.settle({ ...HEARTBEAT, time: 1_000 }); // it was on its way for 60 ms
     const ops = [{ ...write([1, 2], "session"), expiresAt: 1_060 + 3_000 }];
     node.settle({ op: "batch", ...NODE_A, epoch: 1, time: 1_060, timeStep: [1, 0], ops });
     expect(node.settle({ op: "read", key: KEY })).toMatchObject({ expiresAt: 4_060, time: 1_060 });

@@ -22,9 +22,10 @@ export const RELEASES = {
   fourth: "a1b35d9",
   fifth: "3b11b5fd",
   sixth: "538131d1",
+  seventh: "6cfb7d0c",
 } as const;
 /** New processes work with its servers, and refuse those of the others. */
-export const PREVIOUS_RELEASE = RELEASES.sixth;
+export const PREVIOUS_RELEASE = RELEASES.seventh;
 
 /** Whether the history has all releases. A shallow clone has not. */
 export function hasReleases(): boolean {

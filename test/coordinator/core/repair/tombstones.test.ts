@@ -172,28 +172,3 @@ test("an idle cluster stops changing its state once its last tombstones are purg
   world.runFor(10 * GRACE_MS);
   expect(world.coordinator?.state).toBe(state);
 });
-
-/** Makes C's digests look like those of 0.5.0, with this many more tombstones in each slot that has any. */
-function answerLikeOldNode(world: World, extraTombstones: number): void {
-  world.network.intercept = ({ from, message }) => {
-    const results = from === C ? ((message["results"] ?? []) as readonly { readonly slots?: number[][] }[]) : [];
-    for (const row of results.flatMap(({ slots = [] }) => slots)) {
-      row.length = 5;
-      if (row[3] !== 0) row[3] = (row[3] ?? 0) + extraTombstones;
-    }
-    return undefined;
-  };
-}
-
-test("a slot is purged beside a node of 0.5.0, unless that would stall the node", () => {
-  const world = cluster(7);
-  answerLikeOldNode(world, 0);
-  putThenDelete(world, "few");
-  world.runUntil(() => everywhere(world, "few").every((held) => held === "nothing"), ROUND_MS);
-  answerLikeOldNode(world, 20_000);
-  putThenDelete(world, "many");
-  world.runFor(ROUND_MS);
-  expect(everywhere(world, "many")).toEqual(["tombstone", "tombstone", "tombstone"]);
-  world.network.intercept = undefined;
-  world.runUntil(() => everywhere(world, "many").every((held) => held === "nothing"), ROUND_MS);
-});

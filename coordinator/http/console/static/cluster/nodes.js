@@ -63,7 +63,7 @@ export function showNodes({ at, nodes, operations, slowFrom = NO_LIMITS }) {
   return sorted.filter(isSlow).map(({ id }) => id);
 }
 
-/** Below the table, which has no room for more columns. Older nodes report only their tombstones. */
+/** Below the table, which has no room for more columns. */
 function showStorage(nodes) {
   const chips = nodes.flatMap(({ id, tableBytes, tableUsedBytes, tombstones, scrubbedAgoMs, damage }) => {
     if (tombstones === undefined) return [];
