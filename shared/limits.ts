@@ -135,14 +135,16 @@ export const STALL_MS = 250;
 
 /** Interval of the leader's heartbeats. */
 export const HEARTBEAT_MS = 200;
-/** A voter supports a new leader after this time without a heartbeat (V4). */
-export const LEADER_TIMEOUT_MS = 1_000;
+/**
+ * `--election-timeout`: a voter supports a new leader after this time without a heartbeat (V4). The
+ * minimum is the default.
+ */
+export const ELECTION_TIMEOUT_MS_MIN = 1_000;
+export const ELECTION_TIMEOUT_MS_MAX = 60_000;
 /** The same, if the leader's connection was closed. */
 export const LEADER_DISCONNECTED_MS = 100;
-/** The leader's lease: after this long without a majority of voters, new operations wait (C10). */
+/** The leader's lease for pub/sub and tokens, from a heartbeat that a majority confirms (P1). */
 export const LEASE_MS: number = 800;
-/** A voter stops acknowledging heartbeats when a disk write has been pending for this long. */
-export const DISK_STALLED_MS = 1_000;
 
 export const VOTERS_MAX = 5;
 export const NODES_MAX = 600;
@@ -264,7 +266,7 @@ export const WRITE_STUCK_MS = 10_000;
 /** The longest that closing an embedded store waits for its followers to store the last writes. */
 export const FOLLOWERS_WAIT_MS = 5_000;
 
-assert(LEASE_MS < LEADER_TIMEOUT_MS, "a lease expires before voters support a rival");
+assert(LEASE_MS < ELECTION_TIMEOUT_MS_MIN, "a lease expires before voters support a rival");
 assert(OPERATIONS_REMEMBERED_MS + DEADLINE_MS_MAX < TOMBSTONE_GC_AFTER_MS, "tombstones outlive retries");
 assert(IN_FLIGHT_MAX < OPERATIONS_REMEMBERED_MAX / 2, "operations in flight fit into one generation of outcomes");
 assert(ATOMIC_CHECKED_KEYS_MAX <= ATOMIC_CHANGES_MAX, "the list of checks has room for every checked key");

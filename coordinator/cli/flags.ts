@@ -6,6 +6,8 @@
 import { Command, InvalidArgumentError, Option } from "commander";
 import { CLUSTER_FILE, DEFAULT_PORT, UP_DIRECTORY } from "../../shared/client/connection/default-cluster.ts";
 import {
+  ELECTION_TIMEOUT_MS_MAX,
+  ELECTION_TIMEOUT_MS_MIN,
   NODES_MAX,
   READ_CACHE_BYTES,
   REPLACE_AFTER_MS,
@@ -112,6 +114,7 @@ export interface Flags extends PlainFlags {
   readonly replaceAfterMs: number;
   /** Size of the leader's read cache. 0 for none. */
   readonly readCacheBytes: number;
+  readonly electionTimeoutMs: number;
   /** For `up`: the port for Redis clients. Undefined: none. */
   readonly redis: number | undefined;
 }
@@ -168,6 +171,7 @@ export function parseInvocation(argv: readonly string[]): Invocation {
     valueBytesMax: given.maxValue,
     replaceAfterMs: given.replaceAfter * 1_000,
     readCacheBytes: given.readCache * MEBIBYTE,
+    electionTimeoutMs: given.electionTimeout,
     redis: given.redis === true ? DEFAULT_REDIS_PORT : given.redis,
   };
   return { flags, words: [...program.args, ...returned, ...argv.slice(end)], warnings };
@@ -202,6 +206,7 @@ interface ParsedOptions extends PlainFlags, SecurityFlags {
   readonly maxValue: number;
   readonly replaceAfter: number;
   readonly readCache: number;
+  readonly electionTimeout: number;
   readonly redis?: number | true;
   readonly to?: string;
   readonly toTokenFile?: string;
@@ -222,9 +227,10 @@ interface CommandHelp {
 
 const ACCESS = ["token-file", "tls-ca", "tls-cert", "tls-key"] as const;
 const TO_ACCESS = ["to-token-file", "to-tls-ca", "to-tls-cert", "to-tls-key"] as const;
-const LISTENING = ["port", "http", "no-http", "host", "advertise", "max-value", "replace-after", "read-cache"] as const;
+const LISTENING = ["port", "http", "no-http", "host", "advertise"] as const;
+const TUNING = ["max-value", "election-timeout", "replace-after", "read-cache"] as const;
 const GUARDED = [...ACCESS, "read-token-file", "insecure"] as const;
-const SERVING = [...LISTENING, ...GUARDED] as const;
+const SERVING = [...LISTENING, ...TUNING, ...GUARDED] as const;
 const PLACE = ["cluster-file", "join", "create", "state", "state-password-file"] as const;
 const SHELL = ["json", "stop-on-error"] as const;
 
@@ -375,6 +381,12 @@ function buildProgram(start: string): Command {
     .option("--state-password-file <file>", "password of the user in --state etcds://user@host:port")
     .option("--max-value <bytes>", "limit for the size of a value", valueBytesOf, VALUE_BYTES_MAX_DEFAULT)
     .option(
+      "--election-timeout <ms>",
+      "how long a leader or a node may hang before it is given up",
+      electionTimeoutOf,
+      ELECTION_TIMEOUT_MS_MIN,
+    )
+    .option(
       "--replace-after <seconds>",
       "replace a node that is down for this long; 0 for never",
       secondsOf,
@@ -424,6 +436,7 @@ const portOf = wholeNumber(1, 65_535);
 const nodesOf = wholeNumber(1, NODES_MAX);
 const databaseOf = wholeNumber(1, REDIS_DATABASE_MAX);
 const databasesOf = (text: string): readonly number[] => text.split(",").map(databaseOf);
+const electionTimeoutOf = wholeNumber(ELECTION_TIMEOUT_MS_MIN, ELECTION_TIMEOUT_MS_MAX);
 const secondsOf = wholeNumber(0, REPLACE_AFTER_SECONDS_MAX);
 const mebibytesOf = wholeNumber(0, READ_CACHE_MEBIBYTES_MAX);
 const valueBytesOf = wholeNumber(1, VALUE_BYTES_MAX_CEILING);

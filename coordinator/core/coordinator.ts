@@ -34,6 +34,7 @@ import { type ClientDetails, notLeading, Router } from "./requests/router.ts";
 import { DedupTable } from "./sequencer/dedup.ts";
 import type { ClientNumber } from "./sequencer/operation.ts";
 import { gauges, type Gauges } from "./requests/status.ts";
+import { timeoutsOf } from "./timeouts.ts";
 
 export interface CoordinatorOptions extends LeaderOptions, Pick<ApplicationRequestsHost, "newToken"> {
   readonly clusterFile: ClusterFile | undefined;
@@ -132,7 +133,10 @@ export class Coordinator {
   constructor(options: CoordinatorOptions, now: number) {
     this.#options = options;
     this.#timers = new Timers(now, options.alone && ALONE_BEAT_MS);
-    this.#links = new Links(this.#timers, (effect) => this.#effects.push(effect), { canBreak: !options.alone });
+    this.#links = new Links(this.#timers, (effect) => this.#effects.push(effect), {
+      canBreak: !options.alone,
+      timeouts: timeoutsOf(options.electionTimeoutMs),
+    });
     this.#dedup = new DedupTable(fnv1a(options.owner, 0));
     const voterId = options.voterFile?.seat ?? options.voterId;
     const persist = (file: LocalVoterFile, token: number): void =>

@@ -24,15 +24,9 @@ import type { Alone } from "./alone.ts";
 import { Journals } from "./transactions/journals.ts";
 import { TransactionRecovery } from "./transactions/recovery.ts";
 import { type Agreement, type Leadership, StateLog, type WonEpoch } from "./election/agreement.ts";
-import {
-  ADOPT_TIMEOUT_MS,
-  belongsToOtherCluster,
-  handshake,
-  notAdded,
-  type NodeIdentity,
-} from "./election/bootstrap.ts";
+import { belongsToOtherCluster, handshake, notAdded, type NodeIdentity } from "./election/bootstrap.ts";
 import { Handover } from "./election/handover.ts";
-import { Heartbeats, LOST_AFTER_MS } from "./election/heartbeats.ts";
+import { Heartbeats } from "./election/heartbeats.ts";
 import { StandbyList } from "./election/standby-list.ts";
 import type { Voters } from "./election/voters.ts";
 import { RelayLease } from "./election/lease.ts";
@@ -71,6 +65,8 @@ export interface LeaderOptions {
   readonly http: () => string | undefined;
   /** Returns the report about this process's TLS certificate, if it has one. */
   readonly certificate?: () => CertificateReport | undefined;
+  /** See timeouts.ts. */
+  readonly electionTimeoutMs?: number | undefined;
   /** The size of the leader's cache. 0: no cache. */
   readonly readCacheBytes?: number;
   readonly maintenance?: Partial<Maintenance>;
@@ -212,6 +208,7 @@ export class Leader {
     const catchingUp = new CatchingUp(this.epoch);
     this.heartbeats = new Heartbeats({
       timers,
+      timeouts: links.timeouts,
       time: this.time,
       voters,
       stateLog,
@@ -233,6 +230,7 @@ export class Leader {
     this.sequencer = new Sequencer(this.epoch, this.journals, () => this.#paused());
     this.handover = new Handover({
       epoch: this.epoch,
+      timeouts: links.timeouts,
       sequencer: this.sequencer,
       standbys: this.standbys,
       ended: this.#ended,
@@ -374,7 +372,7 @@ export class Leader {
   #paused(): Paused {
     if (this.handover.holdsOperations) return "waiting";
     if (!this.heartbeats.paused) return this.time.known ? false : "waiting";
-    return this.heartbeats.unconfirmedMs > LOST_AFTER_MS ? "unavailable" : "waiting";
+    return this.heartbeats.isLost ? "unavailable" : "waiting";
   }
 
   /** From the first transaction on, every new leader recovers open ones (T7). */
@@ -417,8 +415,9 @@ export class Leader {
     if (same) return new KvError("NODE_TAKEN", `${address} has the data of node ${same.id}, which is a member already`);
     const refusal = checkZone(this.state, node, zone);
     if (refusal) return refusal;
+    const { links } = this.#host;
     const message = { op: "adopt", cluster, node, incarnation, seed, epoch: this.epoch.number };
-    const answer = yield* wait(this.#host.links.to(address).call(message, ADOPT_TIMEOUT_MS));
+    const answer = yield* wait(links.to(address).call(message, links.timeouts.lostMs));
     if (answer["status"] !== "ok") return notAdded(address, answer);
     this.#host.voters.recordAddress(node, address); // V6: a removed node may have had this id
     // While not all nodes have a zone, followZones waits for that.

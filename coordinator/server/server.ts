@@ -32,7 +32,8 @@ import { Clients, type LocalClient } from "./client-connections.ts";
 import type { ClusterFile } from "../../shared/model/cluster-state.ts";
 import { Coordinator, type CoordinatorEffect, type CoordinatorEvent } from "../core/coordinator.ts";
 import type { EtcdRequest } from "../core/election/etcd-calls.ts";
-import { ATTEMPT_MS_MAX } from "../core/election/handover.ts";
+import { attemptMsMax } from "../core/election/handover.ts";
+import { timeoutsOf } from "../core/timeouts.ts";
 import { EtcdGateway } from "./etcd/gateway.ts";
 import type { EtcdLocation } from "./etcd/location.ts";
 import type { CoordinatorFiles } from "./state-files.ts";
@@ -44,8 +45,11 @@ import { type Answer, type Channel, CHANNELS } from "../core/replicas/link.ts";
 import type { Gauges } from "../core/requests/status.ts";
 
 const CONNECTIONS_MAX = 10_000;
-/** A stopping leader waits for one attempt to hand over, and for time to resign if that fails. */
-const HANDOVER_MS_MAX = ATTEMPT_MS_MAX + 300;
+/**
+ * A stopping leader waits for one attempt to hand over, and for time to resign if that fails. A
+ * longer election timeout does not extend this, because service managers kill a slow process.
+ */
+const HANDOVER_MS_MAX = attemptMsMax(timeoutsOf()) + 300;
 /** It then refuses the requests that were on their way. A close would leave their outcome unknown. */
 const LAME_DUCK_MS = 250;
 /** The leader lists a disconnected standby until its poll ends, with the next heartbeat. */
@@ -80,6 +84,7 @@ export interface ServerOptions {
   /** Size of the read cache. 0 for none. */
   readonly readCacheBytes?: number;
   /** See `LeaderOptions`. */
+  readonly electionTimeoutMs?: number | undefined;
   readonly advancedMs?: () => number;
   readonly join: readonly string[];
   readonly valueBytesMax: number;
@@ -220,6 +225,7 @@ export class CoordinatorServer {
         newToken: newAppToken,
         random: Math.random,
         wallClock: wallClockMs,
+        electionTimeoutMs: this.#options.electionTimeoutMs,
         advancedMs: this.#options.advancedMs,
         ...(replaceAfterMs !== undefined && { maintenance: { replaceAfterMs } }),
         ...(readCacheBytes !== undefined && { readCacheBytes }),

@@ -9,7 +9,7 @@ import { connect, type KvClient } from "../../shared/client/client.ts";
 import type { ConnectOptions } from "../../shared/client/options.ts";
 import { openSession } from "../../shared/client/connection/session.ts";
 import { KvError } from "../../shared/errors.ts";
-import { VALUE_BYTES_MAX_DEFAULT } from "../../shared/limits.ts";
+import { ELECTION_TIMEOUT_MS_MAX, ELECTION_TIMEOUT_MS_MIN, VALUE_BYTES_MAX_DEFAULT } from "../../shared/limits.ts";
 import { formatAddress } from "../../shared/model/address.ts";
 import type { TopologyChange } from "../../shared/protocol/client-messages.ts";
 import { isNodeId } from "../../shared/model/record.ts";
@@ -28,6 +28,11 @@ export interface ClusterOptions {
   readonly replicas?: number;
   /** Limit for the size of a value. Default: 1 MiB. */
   readonly valueBytesMax?: number;
+  /**
+   * How long a leader or a node may stall before it is given up, 1,000 to 60,000. Raise it for slow
+   * CI machines. Default: 1,000.
+   */
+  readonly electionTimeoutMs?: number;
 }
 
 const NODES_MAX = 26;
@@ -46,10 +51,11 @@ export async function startClusterFor(
   connectClient: typeof connect,
   options: ClusterOptions = {},
 ): Promise<TestCluster> {
-  const { nodes = 1, coordinators = 1 } = options;
-  checkCount("nodes", nodes, NODES_MAX);
-  checkCount("coordinators", coordinators, COORDINATORS_MAX);
-  const cluster = new TestCluster(options.valueBytesMax ?? VALUE_BYTES_MAX_DEFAULT, connectClient);
+  const { nodes = 1, coordinators = 1, electionTimeoutMs = ELECTION_TIMEOUT_MS_MIN } = options;
+  checkRange("nodes", nodes, 1, NODES_MAX);
+  checkRange("coordinators", coordinators, 1, COORDINATORS_MAX);
+  checkRange("electionTimeoutMs", electionTimeoutMs, ELECTION_TIMEOUT_MS_MIN, ELECTION_TIMEOUT_MS_MAX);
+  const cluster = new TestCluster(options.valueBytesMax ?? VALUE_BYTES_MAX_DEFAULT, connectClient, electionTimeoutMs);
   try {
     await cluster.startCoordinator();
     for (let index = 0; index < nodes; index++) await cluster.addNode(String.fromCharCode(65 + index));
@@ -66,6 +72,7 @@ export async function startClusterFor(
 export class TestCluster implements AsyncDisposable {
   readonly #folder = mkdtempSync(path.join(os.tmpdir(), "holdfast-testing-"));
   readonly #valueBytesMax: number;
+  readonly #electionTimeoutMs: number;
   readonly #nodes = new Map<string, { server: NodeServer | undefined; readonly port: number }>();
   readonly #coordinators: CoordinatorServer[] = [];
   readonly #clients = new Set<KvClient>();
@@ -74,7 +81,8 @@ export class TestCluster implements AsyncDisposable {
   #closing: Promise<void> | undefined;
 
   /** Use `startCluster`. */
-  constructor(valueBytesMax: number, connectClient = connect) {
+  constructor(valueBytesMax: number, connectClient = connect, electionTimeoutMs = ELECTION_TIMEOUT_MS_MIN) {
+    this.#electionTimeoutMs = electionTimeoutMs;
     this.#connect = connectClient;
     this.#valueBytesMax = valueBytesMax;
   }
@@ -133,6 +141,7 @@ export class TestCluster implements AsyncDisposable {
       clusterFile: path.join(this.#folder, "cluster.json"), // all coordinators share it, and so find the cluster
       join: [],
       valueBytesMax: this.#valueBytesMax,
+      electionTimeoutMs: this.#electionTimeoutMs,
       advancedMs: () => this.#clock.advancedMs,
       role: () => {},
       notice: () => {},
@@ -211,9 +220,10 @@ export class TestCluster implements AsyncDisposable {
   }
 }
 
-function checkCount(what: string, count: number, max: number): void {
-  if (Number.isInteger(count) && count >= 1 && count <= max) return;
-  throw new KvError("BAD_REQUEST", `${what} must be a whole number from 1 to ${max}, not ${count}`);
+function checkRange(what: string, value: number, min: number, max: number): void {
+  if (Number.isInteger(value) && value >= min && value <= max) return;
+  const given = typeof value === "string" ? JSON.stringify(value) : String(value);
+  throw new KvError("BAD_REQUEST", `${what} must be a whole number from ${min} to ${max}, not ${given}`);
 }
 
 /** A real process would end with this error. Here it is uncaught, so the test fails. */

@@ -6,7 +6,7 @@
 // These functions only decide. The caller persists `changes` before it sends `answer`.
 
 import { KvError } from "../errors.ts";
-import { LEADER_DISCONNECTED_MS, LEADER_TIMEOUT_MS } from "../limits.ts";
+import { ELECTION_TIMEOUT_MS_MIN, LEADER_DISCONNECTED_MS } from "../limits.ts";
 import { type Ballot, compare, format, type OwnerId, ZERO } from "./record.ts";
 
 /** Undefined until the process becomes a voter. */
@@ -106,6 +106,8 @@ export interface Heartbeat {
   readonly owner: OwnerId;
   /** The address for clients. */
   readonly leader: string;
+  /** Absent for the default. */
+  readonly electionTimeoutMs?: number;
 }
 
 export class LeaderFailureDetector {
@@ -130,8 +132,13 @@ export class LeaderFailureDetector {
 
   /** V4: whether the leader seems to be alive. */
   isAlive(now: number): boolean {
-    if (!this.#heartbeat || now - this.#receivedAt >= LEADER_TIMEOUT_MS) return false;
+    if (!this.#heartbeat || now - this.#receivedAt >= this.electionTimeoutMs) return false;
     return this.#disconnectedAt === undefined || now - this.#disconnectedAt < LEADER_DISCONNECTED_MS;
+  }
+
+  /** That of the latest leader. */
+  get electionTimeoutMs(): number {
+    return this.#heartbeat?.electionTimeoutMs ?? ELECTION_TIMEOUT_MS_MIN;
   }
 
   /** The latest leader, alive or not. */

@@ -52,6 +52,8 @@ export interface NodeFields {
   readonly current?: Ballot;
   /** The node lacks slots or writes from before it has connected. */
   readonly catchingUp?: boolean;
+  /** How long the voter waits for this leader's next heartbeat (V4). Absent for the default. */
+  readonly electionTimeoutMs?: number;
   readonly key: string;
   /**
    * The client accepts a large value as raw bytes. Instead of `value`, the answer then has `text`,
@@ -256,7 +258,18 @@ export const NODE_REQUESTS = {
    */
   startempty: ["cluster", "node", "incarnation", "epoch", "position", "leader"],
   /** From the leader, to all members and voters. */
-  heartbeat: ["cluster", "epoch", "owner", "leader", "time", "timeStep", "heard", "current", "catchingUp"],
+  heartbeat: [
+    "cluster",
+    "epoch",
+    "owner",
+    "leader",
+    "time",
+    "timeStep",
+    "heard",
+    "current",
+    "catchingUp",
+    "electionTimeoutMs",
+  ],
   /** From the leader to a node whose cluster state is old. Not stored on disk. */
   learn: ["cluster", "ballot", "state"],
   /** Returns the node's promise, accepted state and fence. */

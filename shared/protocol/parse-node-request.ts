@@ -6,6 +6,8 @@ import { resemblesAppToken } from "../model/applications.ts";
 import { SEED_MAX } from "../model/hash.ts";
 import {
   BATCH_OPS_MAX,
+  ELECTION_TIMEOUT_MS_MAX,
+  ELECTION_TIMEOUT_MS_MIN,
   EPOCH_MAX,
   LOG_POSITIONS_MAX,
   NODES_MAX,
@@ -61,6 +63,7 @@ const READERS: {
   heard: optional((fields, name) => field.list(fields, name, LOG_POSITIONS_MAX, (item) => logPosition(item, name))),
   current: optional(pair),
   catchingUp: isTrue,
+  electionTimeoutMs: optional(integer(ELECTION_TIMEOUT_MS_MIN, ELECTION_TIMEOUT_MS_MAX)),
   key: field.key,
   raw: isTrue,
   reads: (fields, name) => parseReads(fields[name]),

@@ -6,7 +6,6 @@
 
 import type { FollowedTime } from "../../shared/model/cluster-time.ts";
 import { errorAnswer, KvError } from "../../shared/errors.ts";
-import { DISK_STALLED_MS } from "../../shared/limits.ts";
 import type { LogPosition } from "../../shared/model/log-positions.ts";
 import type { NodeRequestOf } from "../../shared/protocol/node-messages.ts";
 import { compare, highest, ZERO, type Ballot } from "../../shared/model/record.ts";
@@ -196,12 +195,12 @@ export class Voter {
     }
   }
 
-  /** Whether the disk has had pending writes and made no progress. Checked on each heartbeat. */
+  /** Whether pending writes have made no progress for an election timeout. Checked on heartbeats. */
   #isDiskStalled(now: number): boolean {
     const { appended, durable } = this.#control;
     if (appended <= durable || durable !== this.#durableSeen) this.#busySince = undefined;
     else this.#busySince ??= now;
     this.#durableSeen = durable;
-    return this.#busySince !== undefined && now - this.#busySince >= DISK_STALLED_MS;
+    return this.#busySince !== undefined && now - this.#busySince >= this.#watch.electionTimeoutMs;
   }
 }

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
-import { startCluster } from "../../coordinator/testing/cluster.ts";
+import { startCluster } from "../support/test-cluster.ts";
 import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { KeyvStore } from "../../shared/client/adapters/keyv.ts";
 import { connect, type KvClient } from "../../shared/client/client.ts";

@@ -7,6 +7,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type KvClient } from "../../shared/client/client.ts";
 import { until } from "../support/polling.ts";
+import { IMPATIENT } from "../support/patient.ts";
 import { ClusterProcess } from "../support/processes/cluster-process.ts";
 import { Load } from "../support/load/load.ts";
 import { withLimit, mustBeZero, OURS, quantileOf, type Single } from "./report/figures.ts";
@@ -26,7 +27,7 @@ const WRITE_TIMEOUT_MS = 60_000;
 
 /** @param note Prints a line about each kill. */
 export async function failover(kills: number, note: (line: string) => void): Promise<Single[]> {
-  const cluster = await ClusterProcess.start({ nodes: NODES, coordinators: COORDINATORS });
+  const cluster = await ClusterProcess.start({ nodes: NODES, coordinators: COORDINATORS, ...IMPATIENT });
   const load = await Load.start({ addresses: cluster.addresses, seed: kills, thinkMs: THINK_MS });
   try {
     const times: number[] = [];

@@ -5,6 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { connect, KvError, type LiveMap } from "../../shared/client/client.ts";
 import { WATCHES_MAX } from "../../shared/limits.ts";
 import { until } from "../support/polling.ts";
+import { IMPATIENT } from "../support/patient.ts";
 import { ClusterProcess } from "../support/processes/cluster-process.ts";
 import { mustBeZero, OURS, type Single, withLimit } from "./report/figures.ts";
 import { cpuSeconds, residentMiB } from "./systems/process-figures.ts";
@@ -24,7 +25,7 @@ const PATIENT = { timeoutMs: 60_000 };
 type Note = (line: string) => void;
 
 export async function watches(note: Note): Promise<Single[]> {
-  const cluster = await ClusterProcess.start({ nodes: 3, coordinators: 2 });
+  const cluster = await ClusterProcess.start({ nodes: 3, coordinators: 2, ...IMPATIENT });
   try {
     const limit = await atTheLimit(cluster, note); // first, while the leader's heap is small
     return [...(await streams(cluster, note)), ...limit];

@@ -3,7 +3,7 @@
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { type Reporter, startVitest, type TestCase, type TestModule } from "vitest/node";
-import { startCluster } from "../../coordinator/testing/cluster.ts";
+import { startCluster } from "../support/test-cluster.ts";
 import { testFilesIn } from "./download.ts";
 import type { Result } from "./verdict.ts";
 

@@ -8,6 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { ClosedLoop } from "../bench/load/closed-loop.ts";
 import { openDriver } from "../bench/systems/driver.ts";
 import { keyOf, valueOf, workload } from "../bench/load/workload.ts";
+import { IMPATIENT } from "../support/patient.ts";
 import { closeClusters, ClusterProcess } from "../support/processes/cluster-process.ts";
 import { type CounterReport, Counters } from "../support/load/counters.ts";
 import { GreedyClients, type Place } from "../support/load/greedy-clients.ts";
@@ -174,7 +175,7 @@ async function freeze({ child }: NodeProcess, ms: number): Promise<void> {
 /** Runs the test and stops all processes. @throws Error if the cluster does not recover */
 export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
   try {
-    const cluster = await ClusterProcess.start({ nodes: NODES, coordinators: COORDINATORS });
+    const cluster = await ClusterProcess.start({ nodes: NODES, coordinators: COORDINATORS, ...IMPATIENT });
     const load = await Load.start({ addresses: cluster.addresses, seed: options.seed, ...LOAD });
     const counters = await Counters.start(cluster.addresses);
     const transfers = await Transfers.start(cluster.addresses, options.seed);

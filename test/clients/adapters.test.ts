@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../support/test-cluster.ts";
 import { KeyvStore } from "../../shared/client/adapters/keyv.ts";
 import { RateLimitStore } from "../../shared/client/adapters/rate-limit.ts";
 import { type SessionData, SessionStore } from "../../shared/client/adapters/session.ts";

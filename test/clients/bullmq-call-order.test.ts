@@ -3,7 +3,7 @@ import { EventEmitter, once } from "node:events";
 import { type Job, withBackend } from "bullmq";
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../support/test-cluster.ts";
 import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { nextIteration } from "../../shared/process/timers.ts";
 import { LONG } from "../support/long.ts";

@@ -6,7 +6,7 @@ import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import type * as Bull from "bullmq";
 import fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
-import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../support/test-cluster.ts";
 import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import type { KvClient } from "../../shared/client/client.ts";
 import { LONG } from "../support/long.ts";

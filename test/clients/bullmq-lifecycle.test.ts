@@ -5,7 +5,7 @@ import { runInNewContext } from "node:vm";
 import { withBackend } from "bullmq";
 import fc from "fast-check";
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test, vi } from "vitest";
-import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../support/test-cluster.ts";
 import { addJob, bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { resumeFlows } from "../../shared/client/adapters/bullmq/operations/flow-steps.ts";
 import { unreachable } from "../../shared/client/adapters/bullmq/store/connection.ts";

@@ -10,7 +10,7 @@ import {
   type Worker,
 } from "bullmq";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
-import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../support/test-cluster.ts";
 import { addJob, bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import type { KvClient } from "../../shared/client/client.ts";
 import { PATIENT } from "../support/patient.ts";

@@ -1,7 +1,7 @@
 // BullMQ on our backend. BullMQ's own test suite runs outside the project: see docs/adapters.md.
 import { withBackend } from "bullmq";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../support/test-cluster.ts";
 import { addJob, bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { attempt, type KvClient } from "../../shared/client/client.ts";
 import { PATIENT } from "../support/patient.ts";

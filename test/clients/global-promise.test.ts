@@ -1,7 +1,7 @@
 // An application that replaces the global `Promise`, as in `global.Promise = require("bluebird")`.
 import { withBackend } from "bullmq";
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test, vi } from "vitest";
-import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../support/test-cluster.ts";
 import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import type { KvClient } from "../../shared/client/client.ts";
 import { PATIENT } from "../support/patient.ts";

@@ -1,6 +1,6 @@
 // A cluster in this process with a Redis port, for the tests in this folder.
 import { RedisServer } from "../../coordinator/redis/server.ts";
-import { startCluster } from "../../coordinator/testing/cluster.ts";
+import { startCluster } from "../support/test-cluster.ts";
 import type { KvClient } from "../../shared/client/client.ts";
 import { NO_SECURITY, type Security } from "../../shared/net/security.ts";
 import { PATIENT } from "../support/patient.ts";

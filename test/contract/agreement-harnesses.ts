@@ -11,6 +11,7 @@ import { VoterAgreement } from "../../coordinator/core/election/campaign.ts";
 import { Voters } from "../../coordinator/core/election/voters.ts";
 import { EtcdGateway } from "../../coordinator/server/etcd/gateway.ts";
 import { CHANNELS, type Channel } from "../../coordinator/core/replicas/link.ts";
+import { timeoutsOf } from "../../coordinator/core/timeouts.ts";
 import { Links } from "../../coordinator/core/replicas/links.ts";
 import type { ClusterState } from "../../shared/model/cluster-state.ts";
 import type { ClusterId, Incarnation, NodeId, OwnerId } from "../../shared/model/record.ts";
@@ -98,7 +99,7 @@ export function simulatedVoters(seed: number): AgreementHarness {
       const nothing = (): void => {};
       const time = new LeaderTime(leading.epoch, world.timers.now, () => process.wallTime);
       const host = { timers: world.timers, voters, stateLog, time, leading, resumed: nothing, notice: nothing };
-      run(new Heartbeats({ ...host, answered: nothing }).run());
+      run(new Heartbeats({ ...host, timeouts: timeoutsOf(), answered: nothing }).run());
     };
     return { owner, address, agreement: new VoterAgreement(world.timers, voters), startHeartbeats };
   };

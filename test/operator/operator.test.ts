@@ -7,7 +7,7 @@ import os from "node:os";
 import path from "node:path";
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { startCluster } from "../../coordinator/testing/cluster.ts";
+import { startCluster } from "../support/test-cluster.ts";
 import { simulateSlots } from "../simulation/mutants/switches.ts";
 import { LONG } from "../support/long.ts";
 import { SEED } from "../support/seed.ts";

@@ -1,6 +1,6 @@
 // A queue whose keys an operator has deleted or put back, one kind of key at a time.
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test } from "vitest";
-import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../support/test-cluster.ts";
 import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import type { BullmqBackend } from "../../shared/client/adapters/bullmq/backend.ts";
 import {

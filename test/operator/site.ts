@@ -8,7 +8,7 @@ import { vi } from "vitest";
 import { Coordinator } from "../../coordinator/core/coordinator.ts";
 import { open } from "../../coordinator/embedded/embedded.ts";
 import { RedisServer } from "../../coordinator/redis/server.ts";
-import { startCluster } from "../../coordinator/testing/cluster.ts";
+import { startCluster } from "../support/test-cluster.ts";
 import { connect, type KvClient } from "../../shared/client/client.ts";
 import { NO_SECURITY } from "../../shared/net/security.ts";
 import { StorageNode } from "../../storage-node/core/node.ts";

@@ -1,7 +1,7 @@
 // A stream whose keys an operator has deleted or put back, beneath its readers and writers.
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test, vi } from "vitest";
-import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../support/test-cluster.ts";
 import type { Entry, KvClient, Stream } from "../../shared/client/client.ts";
 import type { ReadOptions } from "../../shared/client/options.ts";
 import { StreamSource } from "../../shared/client/streams/source.ts";

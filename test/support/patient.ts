@@ -1,5 +1,13 @@
-// Options for `connect`, `open` and `openSession` in tests that expect every operation to succeed.
-// The default timeout is too short for a busy machine, and a slow machine is no fault of Holdfast.
-import { DEADLINE_MS_MAX } from "../../shared/limits.ts";
+// Timeouts for tests that expect every operation to succeed, however slow the machine is. Only a
+// test of a hang or a partition has the defaults.
+import { DEADLINE_MS_MAX, ELECTION_TIMEOUT_MS_MAX, ELECTION_TIMEOUT_MS_MIN } from "../../shared/limits.ts";
 
+/** Options for `connect`, `open` and `openSession`. */
 export const PATIENT = { timeoutMs: DEADLINE_MS_MAX } as const;
+
+export const ELECTION_TIMEOUT_MS = ELECTION_TIMEOUT_MS_MAX;
+/** Arguments for `serve`, `up` and a coordinator with a shell. */
+export const PATIENT_FLAGS = ["--election-timeout", String(ELECTION_TIMEOUT_MS)] as const;
+
+/** Options for a cluster in which a process hangs, and has to be given up. */
+export const IMPATIENT = { electionTimeoutMs: ELECTION_TIMEOUT_MS_MIN } as const;

@@ -7,7 +7,7 @@ import path from "node:path";
 import { pathToFileURL } from "node:url";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { createViteServer } from "vitest/node";
-import { startCluster } from "../../coordinator/testing/cluster.ts";
+import { startCluster } from "../support/test-cluster.ts";
 import { WINDOWS_FILE } from "../../shared/process/kernel-lock.ts";
 import { freePort } from "../support/ports.ts";
 import { type Ended, startProgram } from "../support/processes/node-process.ts";

@@ -19,7 +19,7 @@ import type { Agreement, WonEpoch } from "./agreement.ts";
 const INIT_TIMEOUT_MS = 2_000;
 /** How long the request is retried if its answer is lost. */
 const INIT_MS_MAX = 20_000;
-export const ADOPT_TIMEOUT_MS = 2_000;
+const CONNECT_MS_MAX = 2_000;
 const CONNECT_POLL_MS = 20;
 const DEFAULT_RF = 3;
 
@@ -99,10 +99,10 @@ export interface NodeIdentity {
 export function* handshake(links: Links, address: string): Coroutine<NodeIdentity | KvError> {
   const { timers } = links;
   const link = links.to(address);
-  const until = timers.now + ADOPT_TIMEOUT_MS;
+  const until = timers.now + CONNECT_MS_MAX;
   while (!(link.isUp("control") && link.isUp("data")) && timers.now < until)
     yield* wait(sleep(timers, CONNECT_POLL_MS));
-  const answer = yield* wait(link.call({ op: "hello", versions: PROTOCOL_VERSIONS }, ADOPT_TIMEOUT_MS));
+  const answer = yield* wait(link.call({ op: "hello", versions: PROTOCOL_VERSIONS }, links.timeouts.lostMs));
   const refusal = refusalIfTooOld(address, answer);
   if (refusal) return new KvError(refusal.code, refusal.message); // its details are for clients of that node
   if (answer["status"] !== "ok") {

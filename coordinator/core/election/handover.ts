@@ -3,25 +3,26 @@
 // over. If none does, it resumes.
 
 import { KvError } from "../../../shared/errors.ts";
-import { HEARTBEAT_MS, LEADER_TIMEOUT_MS } from "../../../shared/limits.ts";
+import { HEARTBEAT_MS } from "../../../shared/limits.ts";
 import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
 import { type Coroutine, Future, gather, run, sleep, wait } from "../coroutine.ts";
 import type { Epoch } from "../epoch.ts";
 import type { Links } from "../replicas/links.ts";
 import type { Sequencer } from "../sequencer/sequencer.ts";
+import type { Timeouts } from "../timeouts.ts";
 import type { StandbyList } from "./standby-list.ts";
 
-/** As in Raft, the successor has one election timeout. */
-const TAKE_OVER_MS = LEADER_TIMEOUT_MS;
-const ROLL_CALL_MS = 1.5 * TAKE_OVER_MS;
 const DRAIN_MS = HEARTBEAT_MS;
-const CONFIRM_MS = 2 * TAKE_OVER_MS;
-/** The longest that one attempt takes. */
-export const ATTEMPT_MS_MAX = ROLL_CALL_MS + DRAIN_MS + TAKE_OVER_MS;
 const POLL_MS = 20;
+
+/** The longest that one attempt takes. */
+export function attemptMsMax({ suspectMs, electionMs }: Timeouts): number {
+  return suspectMs + DRAIN_MS + electionMs;
+}
 
 interface HandoverHost {
   readonly epoch: Epoch;
+  readonly timeouts: Timeouts;
   readonly sequencer: Sequencer;
   readonly standbys: StandbyList;
   /** Resolves when the leadership has ended. */
@@ -57,8 +58,8 @@ export class Handover {
   }
 
   *#run(): Coroutine<string | KvError> {
-    const { epoch, standbys } = this.#host;
-    const hasStandby = yield* standbys.rollCall(ROLL_CALL_MS);
+    const { epoch, standbys, timeouts } = this.#host;
+    const hasStandby = yield* standbys.rollCall(timeouts.suspectMs);
     const asked = hasStandby ? yield* this.#drainAndAsk() : undefined;
     if (!epoch.leading.active()) return asked ?? new KvError("NOT_LEADER", "this coordinator no longer leads");
     this.#successor = undefined;
@@ -69,14 +70,15 @@ export class Handover {
 
   /** Waits until the leadership has ended, or time is up. @returns the standby that was asked */
   *#drainAndAsk(): Coroutine<string | undefined> {
-    const { epoch, sequencer, standbys, ended } = this.#host;
+    const { epoch, sequencer, standbys, ended, timeouts } = this.#host;
     this.#holdsOperations = true;
     yield* wait(gather(epoch.timers, [sequencer.idle], DRAIN_MS, () => false));
     if (!epoch.leading.active()) return undefined;
     const asked = new Future<string | undefined>();
     asked.whenDone((address) => (this.#successor = address));
     standbys.handOver(asked);
-    yield* wait(gather(epoch.timers, [ended], TAKE_OVER_MS, () => false));
+    // As in Raft, the successor has one election timeout.
+    yield* wait(gather(epoch.timers, [ended], timeouts.electionMs, () => false));
     asked.resolve(undefined); // no standby is asked from now on
     return yield* wait(asked);
   }
@@ -85,7 +87,7 @@ export class Handover {
 /** Waits until the successor leads. Its campaign ends the old leadership before it has won. */
 export function* confirmSuccessor(links: Links, address: string): Coroutine<KvError | undefined> {
   const { timers } = links;
-  const until = timers.now + CONFIRM_MS;
+  const until = timers.now + links.timeouts.lostMs;
   while (timers.now < until) {
     const hello = links.to(address).call({ op: "hello", versions: PROTOCOL_VERSIONS }, until - timers.now);
     if ((yield* wait(hello))["role"] === "leader") return undefined;

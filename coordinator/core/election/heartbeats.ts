@@ -1,8 +1,8 @@
 // Sends the leader's heartbeats to every node and voter, every 200 ms. They have four jobs:
 //
 //   - They show voters that the leader is alive, so that they elect no other (V4).
-//   - They renew the leader's lease. After 800 ms without a majority's confirmation, it holds new
-//     operations. After 2 s it refuses them, and lets its standbys campaign (C10).
+//   - They renew the leader's lease. Without a majority's confirmation, it first holds new
+//     operations. Later it refuses them, and lets its standbys campaign (C10, ../timeouts.ts).
 //   - They bring the newest cluster state to nodes that missed it.
 //   - They tell a node that it is still catching up, and so not ready (repair/catching-up.ts).
 //
@@ -19,23 +19,19 @@ import {
   type TimeReport,
 } from "../../../shared/model/cluster-time.ts";
 import { type Coroutine, type Future, sleep, wait } from "../coroutine.ts";
-import { HEARTBEAT_MS, LEASE_MS } from "../../../shared/limits.ts";
+import { ELECTION_TIMEOUT_MS_MIN, HEARTBEAT_MS, LEASE_MS } from "../../../shared/limits.ts";
 import { type Ballot, compare } from "../../../shared/model/record.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import type { Answer } from "../replicas/link.ts";
+import type { Timeouts } from "../timeouts.ts";
 import type { Leadership, StateLog } from "./agreement.ts";
 import type { Voters } from "./voters.ts";
 
-/** A later answer is ignored. */
-const ANSWER_TIMEOUT_MS = 2_000;
-/** A voter that has not confirmed a heartbeat for this long counts as not answering. */
-const SILENT_AFTER_MS = 1_500;
 const LEARN_TIMEOUT_MS = 1_000;
-/** A leader that no majority has answered for this long stops serving clients and standbys. */
-export const LOST_AFTER_MS = 2_000;
 
 export interface HeartbeatsHost {
   readonly timers: Timers;
+  readonly timeouts: Timeouts;
   readonly voters: Voters;
   readonly stateLog: StateLog;
   readonly time: LeadingTime;
@@ -72,8 +68,13 @@ export class Heartbeats {
    * process was suspended for as long.
    */
   get paused(): boolean {
-    if (this.unconfirmedMs > LEASE_MS) this.#paused = true;
+    if (this.unconfirmedMs > this.#host.timeouts.holdMs) this.#paused = true;
     return this.#paused;
+  }
+
+  /** Whether it has been unconfirmed for so long that clients should search for another leader. */
+  get isLost(): boolean {
+    return this.unconfirmedMs > this.#host.timeouts.lostMs;
   }
 
   /** How long ago a majority last confirmed this leader. */
@@ -88,11 +89,11 @@ export class Heartbeats {
 
   /** Whether a majority has answered lately. */
   get hasMajority(): boolean {
-    return this.#host.timers.now - this.#answeredAt < LOST_AFTER_MS;
+    return this.#host.timers.now - this.#answeredAt < this.#host.timeouts.lostMs;
   }
 
   answers(id: string): boolean {
-    return this.#host.timers.now - (this.#acknowledged.get(id) ?? -Infinity) < SILENT_AFTER_MS;
+    return this.#host.timers.now - (this.#acknowledged.get(id) ?? -Infinity) < this.#host.timeouts.suspectMs;
   }
 
   *run(): Coroutine<void> {
@@ -117,14 +118,15 @@ export class Heartbeats {
   }
 
   #send(target: Voter): Future<Answer> {
-    const { voters, stateLog, time, timers } = this.#host;
+    const { voters, stateLog, time, timers, timeouts } = this.#host;
     const { epoch, owner, address } = this.#host.leading;
     const { cluster, applications } = stateLog.state;
     // A5: without its lease, this leader may not know of a revocation.
     const table = applications && this.unconfirmedMs <= LEASE_MS && { current: stateLog.ballot };
     const heartbeat = { cluster, epoch, owner, leader: address, ...time.heartbeatTime(timers.now), ...table };
     const catchingUp = this.#host.isCatchingUp?.(target.id) === true && { catchingUp: true };
-    return voters.heartbeat(target, { ...heartbeat, ...catchingUp }, ANSWER_TIMEOUT_MS);
+    const timeout = timeouts.electionMs > ELECTION_TIMEOUT_MS_MIN && { electionTimeoutMs: timeouts.electionMs };
+    return voters.heartbeat(target, { ...heartbeat, ...catchingUp, ...timeout }, timeouts.lostMs);
   }
 
   #onAnswer(target: Voter, sentAt: number, answer: Answer): void {
@@ -173,7 +175,7 @@ export class Heartbeats {
   /** At this time no other coordinator had won, according to a majority or to etcd. */
   confirmed(at: number): void {
     this.#confirmedAt = Math.max(this.#confirmedAt, at);
-    if (!this.#paused || this.#host.timers.now - this.#confirmedAt > LEASE_MS) return;
+    if (!this.#paused || this.#host.timers.now - this.#confirmedAt > this.#host.timeouts.holdMs) return;
     this.#paused = false;
     this.#host.resumed();
   }

@@ -7,7 +7,7 @@ import { type CertificateReport, parseReport } from "../../../shared/model/certi
 import { encodeState } from "../../../shared/model/cluster-state.ts";
 import { type Coroutine, type Future, run, sleep, wait } from "../coroutine.ts";
 import { errorAnswer, KvError } from "../../../shared/errors.ts";
-import { HEARTBEAT_MS, LEADER_TIMEOUT_MS } from "../../../shared/limits.ts";
+import { HEARTBEAT_MS } from "../../../shared/limits.ts";
 import type { FollowAnswer } from "../../../shared/protocol/client-messages.ts";
 import type { RequestOf } from "../../../shared/protocol/operations.ts";
 import { type Ballot, compare, type OwnerId, ZERO } from "../../../shared/model/record.ts";
@@ -18,10 +18,12 @@ import type { Links } from "../replicas/links.ts";
 import type { ClientNumber } from "../sequencer/operation.ts";
 
 const POLL_MS = 20;
-/** A standby that has not polled for this long is gone. */
-const STANDBY_TIMEOUT_MS = 2 * LEADER_TIMEOUT_MS;
+/** A1: the longest that a change waits for standbys that lack it. */
+const SEND_STATE_MS_MAX = 2_000;
+/** A standby without a connection is gone this long after its last poll. */
+const RECONNECT_MS_MAX = 2_000;
 const STANDBYS_MAX = 64;
-const PROBE_TIMEOUT_MS = LEADER_TIMEOUT_MS;
+const PROBE_TIMEOUT_MS = 1_000;
 /** A new standby is unreachable if it still polls after this time, but has answered no probe. */
 const UNREACHABLE_AFTER_MS = 3 * PROBE_TIMEOUT_MS;
 
@@ -122,13 +124,18 @@ export class StandbyList {
     const { ballot } = stateLog;
     this.#endPolls();
     const isBehind = (standby: StandbyEntry): boolean => compare(standby.ballot, ballot) < 0;
-    const until = timers.now + STANDBY_TIMEOUT_MS;
+    const until = timers.now + SEND_STATE_MS_MAX;
     while (leading.active() && timers.now < until && this.#present.some(isBehind)) yield* wait(sleep(timers, POLL_MS));
   }
 
   get #present(): StandbyEntry[] {
-    const { now } = this.#epoch.timers;
-    return [...this.#standbys.values()].filter(({ lastSeenAt }) => now - lastSeenAt < STANDBY_TIMEOUT_MS);
+    return [...this.#standbys.values()].filter((standby) => !this.#isGone(standby));
+  }
+
+  /** A connected standby may be silent for as long as any other process. */
+  #isGone({ client, lastSeenAt }: StandbyEntry): boolean {
+    const silentMsMax = client === undefined ? RECONNECT_MS_MAX : this.#host.links.timeouts.lostMs;
+    return this.#epoch.timers.now - lastSeenAt >= silentMsMax;
   }
 
   get #connected(): StandbyEntry[] {
@@ -147,8 +154,7 @@ export class StandbyList {
 
   #find(owner: OwnerId, address: string): StandbyEntry | undefined {
     const { now } = this.#epoch.timers;
-    for (const [id, { lastSeenAt }] of this.#standbys)
-      if (now - lastSeenAt >= STANDBY_TIMEOUT_MS) this.#standbys.delete(id);
+    for (const [id, standby] of this.#standbys) if (this.#isGone(standby)) this.#standbys.delete(id);
     const known = this.#standbys.get(owner);
     if (!known && this.#standbys.size >= STANDBYS_MAX) return undefined;
     const standby: StandbyEntry = known ?? { owner, address, ballot: ZERO, lastSeenAt: now, answer: undefined };

@@ -2,11 +2,11 @@
 //
 // A standby discovers the cluster and tries to win an epoch. If a leader is alive, it stands by: it
 // long-polls that leader with `follow`, and the answer comes with the next heartbeat, or at once if
-// the state has changed. When the leader stops answering for 1 to 2 s, closes the connection, hands
-// over, or has lost its majority (C10), the standby tries to win again. It needs no data for that,
-// only addresses, because voters or etcd keep the cluster state.
+// the state has changed. When the leader is silent for one to two election timeouts, closes the
+// connection, hands over, or has lost its majority (C10), the standby tries to win again. It needs
+// no data for that, only addresses, because voters or etcd keep the cluster state.
 
-import { LEADER_DISCONNECTED_MS, LEADER_TIMEOUT_MS } from "../../../shared/limits.ts";
+import { LEADER_DISCONNECTED_MS } from "../../../shared/limits.ts";
 import type { CertificateReport } from "../../../shared/model/certificates.ts";
 import { type ClusterState, decodeState } from "../../../shared/model/cluster-state.ts";
 import { type Coroutine, sleep, wait } from "../coroutine.ts";
@@ -20,11 +20,9 @@ import { NO_MAJORITY } from "./standby-list.ts";
 import type { Voters } from "./voters.ts";
 
 const RETRY_MS = 150;
-/** Randomized election timeout, between this and twice as much, so that one standby is first. */
-const LEADER_SILENT_MS_MIN = LEADER_TIMEOUT_MS;
 /**
- * That doubles for each silent leader in the last minute, up to a factor of four. On an overloaded
- * machine, every leader is silent now and then.
+ * The election timeout doubles for each silent leader in the last minute, up to a factor of four. On
+ * an overloaded machine, every leader is silent now and then.
  */
 const SILENCE_COUNTS_MS = 60_000;
 const DOUBLINGS_MAX = 2;
@@ -98,11 +96,11 @@ export class Standby {
     this.#epochSeen = Math.max(this.#epochSeen, epoch);
   }
 
-  /** How long a leader may be silent. */
+  /** How long a leader may be silent. It is randomized, so that one standby is first. */
   #electionTimeoutMs(): number {
-    const { timers, random } = this.#host;
+    const { timers, links, random } = this.#host;
     const recent = this.#gaveUpAt.filter((at) => timers.now - at < SILENCE_COUNTS_MS);
-    return LEADER_SILENT_MS_MIN * 2 ** recent.length * (1 + random());
+    return links.timeouts.electionMs * 2 ** recent.length * (1 + random());
   }
 
   get epochSeen(): number {
@@ -160,7 +158,7 @@ export class Standby {
     const { links, seeds, cluster, voters } = this.#host;
     for (const address of new Set([this.#lastLeader, ...seeds])) {
       if (address === undefined || address === this.#host.address) continue;
-      const hello = links.to(address).call({ op: "hello", versions: PROTOCOL_VERSIONS }, LEADER_SILENT_MS_MIN);
+      const hello = links.to(address).call({ op: "hello", versions: PROTOCOL_VERSIONS }, links.timeouts.electionMs);
       hello.whenDone((answer) => {
         if (answer["cluster"] !== cluster()) return;
         for (const other of (answer["others"] ?? []) as readonly string[]) voters.addKnownAddress(other);

@@ -19,7 +19,6 @@ import {
 } from "../../../shared/limits.ts";
 import type { WireMessage } from "../../../shared/protocol/channels.ts";
 import type { RelayName, RequestOf } from "../../../shared/protocol/operations.ts";
-import { LOST_AFTER_MS } from "../election/heartbeats.ts";
 import type { Leader } from "../leader.ts";
 import type { Replies } from "../replies.ts";
 import type { ClientNumber } from "../sequencer/operation.ts";
@@ -30,6 +29,8 @@ const STEPS_PER_ITERATION = 1_000_000;
 /** Estimated memory of a request or message, without its text. */
 const OVERHEAD_BYTES = 128;
 const CHECK_INTERVAL_MS = 1_000;
+/** P4: subscriptions end if the lease has lapsed for this long, whatever the election timeout. */
+const LAPSED_MS_MAX = 2_000;
 
 export interface RelayHost extends Replies {
   /** Whether the client keeps up with reading its answers. */
@@ -126,7 +127,7 @@ export class Relay {
     const { heartbeats, epoch } = this.leader;
     const { now } = epoch.timers;
     this.#lapsedAt = heartbeats.unconfirmedMs > LEASE_MS ? (this.#lapsedAt ?? now) : undefined;
-    return now - (this.#lapsedAt ?? now) > LOST_AFTER_MS; // P4
+    return now - (this.#lapsedAt ?? now) > LAPSED_MS_MAX; // P4
   }
 
   #addPort(client: ClientNumber, { id, port: name }: RequestOf<"listen">, app: string | undefined): Port {

@@ -1,8 +1,8 @@
 // Detects storage nodes that are down or slow, and notifies operators.
 //
-// A node that is silent for 1.5 s is suspect. Two other nodes are then asked to probe it, because
-// the fault may be on our side of the network. A node that no probe reaches for 3 s is down. If
-// this process itself was paused for a while, that time does not count.
+// A silent node is suspect, by default after 1.5 s (../timeouts.ts). Two other nodes are then asked
+// to probe it, because the fault may be on our side of the network. A node that no probe reaches for
+// 3 s is down. If this process itself was paused for a while, that time does not count.
 //
 // This decides where copies are placed and which replicas are asked first. The correctness of an
 // answer never depends on it.
@@ -10,9 +10,11 @@ import { type Coroutine, run, sleep, wait } from "../coroutine.ts";
 import { slownessText, STALLED } from "../../../shared/metrics/node-stalls.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { Epoch } from "../epoch.ts";
-import { DOWN_MS, type Peer } from "./peers.ts";
+import type { Peer } from "./peers.ts";
 
 const CHECK_MS = 500;
+/** For this long, a new leader is still connecting. */
+const EARLY_MS = 3_000;
 const PROBE_TIMEOUT_MS = 1_500;
 /** Other nodes that are asked about a suspect one. */
 const WITNESSES = 2;
@@ -30,7 +32,7 @@ export function* detectFailures(epoch: Epoch, notice: Notice): Coroutine<void> {
   let expectedAt = timers.now;
   let reportedLateAt = -Infinity;
   while (active()) {
-    const isEarly = timers.now - startedAt < DOWN_MS;
+    const isEarly = timers.now - startedAt < EARLY_MS;
     const lateMs = timers.now - expectedAt;
     if (lateMs > LATE_MS) for (const peer of peers.all()) peer.resetSilence(timers.now);
     if (lateMs > LATE_MS && !isEarly && timers.now - reportedLateAt > REPORT_LATE_MS) {

@@ -7,17 +7,18 @@
 // because a node builds every answer in memory at once.
 //
 // Nothing is sent twice on an open connection, because TCP delivers it. If the node owes an answer
-// and is silent for a second, `Links` opens new connections.
+// and is silent for an election timeout, `Links` opens new connections.
 import type { HeartbeatTime } from "../../../shared/model/cluster-time.ts";
 import { Future, resolved } from "../coroutine.ts";
 import type { ErrorCode } from "../../../shared/errors.ts";
-import { BATCH_LINE_BYTES, BATCH_OPS_MAX, LINK_UNANSWERED_BYTES_MAX, WRITE_STUCK_MS } from "../../../shared/limits.ts";
+import { BATCH_LINE_BYTES, BATCH_OPS_MAX, LINK_UNANSWERED_BYTES_MAX } from "../../../shared/limits.ts";
 import { FOUND_FIELDS, foundAt } from "../../../shared/protocol/compact.ts";
 import type { Addressed, DataOp, OpResult, ReadOp, Refusal, Metadata } from "../../../shared/protocol/node-messages.ts";
 import { type NodeId, weightOf } from "../../../shared/model/record.ts";
 import { GenerationalMap } from "../../../shared/generational-map.ts";
 import { SetQueue } from "../../../shared/set-queue.ts";
 import type { Timers } from "../../../shared/timers.ts";
+import type { Timeouts } from "../timeouts.ts";
 
 export const CHANNELS = ["data", "bulk", "control"] as const;
 export type Channel = (typeof CHANNELS)[number];
@@ -50,13 +51,6 @@ interface LinkHost {
 const LINES_UNANSWERED_MAX = 8_192;
 /** See `GenerationalMap`. Small, because each entry refers to all operations of a line. */
 const WAITERS_PER_GENERATION = 64;
-/** How long a node that owes an answer may be silent. */
-const SILENT_MS_MAX = 1_000;
-/**
- * The same for one connection, while the node answers on others: a firewall may have dropped it. A
- * node whose disk does not answer stops before.
- */
-const CHANNEL_SILENT_MS_MAX = WRITE_STUCK_MS + 2_000;
 /** Values of this size and more use the `bulk` connection. */
 const BULK_BYTES_MIN = 64 * 1024;
 /** So many of the longest lines fit into the output that a node keeps for one connection. */
@@ -129,10 +123,10 @@ export class Link {
   }
 
   /** Whether the node owes an answer and has been silent for too long. */
-  isSilent(now: number): boolean {
-    if (this.awaitsAnswer && now - this.#waitingSince > SILENT_MS_MAX) return true;
+  isSilent(now: number, { electionMs, channelMs }: Timeouts): boolean {
+    if (this.awaitsAnswer && now - this.#waitingSince > electionMs) return true;
     const channels = Object.values(this.#channels);
-    return channels.some((each) => each.unanswered > 0 && now - each.waitingSince > CHANNEL_SILENT_MS_MAX);
+    return channels.some((each) => each.unanswered > 0 && now - each.waitingSince > channelMs);
   }
 
   /** Our own process was stopped or busy: answers may be waiting unread. */

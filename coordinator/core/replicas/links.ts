@@ -3,6 +3,7 @@
 // happens on the connections.
 import type { HeartbeatTime } from "../../../shared/model/cluster-time.ts";
 import type { Timers } from "../../../shared/timers.ts";
+import { type Timeouts, timeoutsOf } from "../timeouts.ts";
 import { type Answer, type Channel, CHANNELS, Link } from "./link.ts";
 
 export type LinkEffect =
@@ -23,6 +24,7 @@ const LATE_MS = 200;
 
 export class Links {
   readonly timers: Timers;
+  readonly timeouts: Timeouts;
   readonly #links = new Map<string, Link>();
   /** When `to` was last called for an address. */
   readonly #askedForAt = new Map<string, number>();
@@ -37,7 +39,8 @@ export class Links {
   onFenced: (epoch: number) => void = () => undefined;
 
   /** @param options.canBreak Whether a new connection could help with a silent node. */
-  constructor(timers: Timers, emit: (effect: LinkEffect) => void, { canBreak = true } = {}) {
+  constructor(timers: Timers, emit: (effect: LinkEffect) => void, { canBreak = true, timeouts = timeoutsOf() } = {}) {
+    this.timeouts = timeouts;
     this.timers = timers;
     this.#canBreak = canBreak;
     this.#emit = emit;
@@ -108,7 +111,7 @@ export class Links {
       const isLate = timers.now - expected > LATE_MS;
       for (const [address, link] of this.#links) {
         if (isLate) link.resetSilence(timers.now);
-        else if (link.isSilent(timers.now)) {
+        else if (link.isSilent(timers.now, this.timeouts)) {
           link.resetSilence(timers.now);
           this.#emit({ type: "redial", address });
         }

@@ -19,6 +19,7 @@ import { PROTOCOL_VERSIONS, refusalIfTooOld } from "../../../shared/protocol/ver
 import { compare, equal, format, isZero, isZone, type NodeId, type Stamp } from "../../../shared/model/record.ts";
 import type { Leadership } from "../election/agreement.ts";
 import type { Slot } from "../sequencer/slot.ts";
+import type { Timeouts } from "../timeouts.ts";
 import { type Answer, failure, type Link } from "./link.ts";
 import type { Links } from "./links.ts";
 import { type LogPositions, timesOldDataAccepted } from "./log-positions.ts";
@@ -27,10 +28,8 @@ import { judgeOldCopy, type OldCopy, type Verdict } from "./old-copy.ts";
 /** The stamp of a new cluster's slots. Nodes serve them at once: there is nothing to copy (N7). */
 export const FIRST_STAMP: Stamp = [1, 1];
 
-/** Silence after which other nodes are asked about a node. */
-const SUSPECT_MS = 1_500;
-/** Silence after which a node is down, if no other node reaches it either. */
-export const DOWN_MS = 3_000;
+/** A node without connections is not down for this long after a probe, or after our own stall. */
+const BENEFIT_OF_DOUBT_MS = 3_000;
 /** How long operations wait for a node that has just lost its connection. */
 const RECOVERY_MS = 1_000;
 const TIMEOUT_MS = 2_000;
@@ -73,12 +72,14 @@ export class Peer {
   #silenceResetAt = -Infinity;
   /** When this leader first knew it. */
   readonly #since: number;
+  readonly #timeouts: Timeouts;
 
-  constructor(member: Member, link: Link, now: number) {
+  constructor(member: Member, links: Links) {
     this.id = member.id;
     this.member = member;
-    this.link = link;
-    this.#since = now;
+    this.link = links.to(member.address);
+    this.#since = links.timers.now;
+    this.#timeouts = links.timeouts;
   }
 
   /**
@@ -104,23 +105,29 @@ export class Peer {
     return this.#damagedSlots.has(slot);
   }
 
-  /** Whether it is up, or lost its connection less than a second ago, or was just added. */
+  /**
+   * Whether it is up, or lost its connection less than a second ago, or was just added. A node that
+   * accepts connections has an election timeout for its handshake, unless it was silent before.
+   */
   upOrRecovering(now: number): boolean {
-    const downMs = now - Math.max(this.link.downSince, this.#since);
-    return this.up || (this.refusedBecause === undefined && downMs < RECOVERY_MS);
+    if (this.up) return true;
+    if (this.refusedBecause !== undefined) return false;
+    const { electionMs } = this.#timeouts;
+    const isStarting = this.link.isUp("control") && now - Math.max(this.link.lastSeenAt ?? 0, this.#since) < electionMs;
+    return now - Math.max(this.link.downSince, this.#since) < (isStarting ? electionMs : RECOVERY_MS);
   }
 
   /** Whether other nodes should be asked about it. */
   suspect(now: number): boolean {
-    return !this.up || this.#silentMs(now) > SUSPECT_MS;
+    return !this.up || this.#silentMs(now) > this.#timeouts.suspectMs;
   }
 
   /** The state that operators see. A node is down when neither we nor other nodes reach it. */
   state(now: number): NodeState {
     const isLost = this.up
-      ? this.#silentMs(now) > DOWN_MS
-      : !this.upOrRecovering(now) && now - this.#silenceResetAt > DOWN_MS;
-    const isReached = this.refusedBecause === undefined && now - this.reachedByWitnessAt < DOWN_MS;
+      ? this.#silentMs(now) > this.#timeouts.downMs
+      : !this.upOrRecovering(now) && now - this.#silenceResetAt > BENEFIT_OF_DOUBT_MS;
+    const isReached = this.refusedBecause === undefined && now - this.reachedByWitnessAt < BENEFIT_OF_DOUBT_MS;
     if (isLost) return isReached ? "suspect" : "down";
     if (this.suspect(now)) return "suspect";
     const { state } = this.member;
@@ -216,7 +223,7 @@ export class Peers {
         known.member = member;
         continue;
       }
-      const peer = new Peer(member, links.to(member.address), links.timers.now);
+      const peer = new Peer(member, links);
       this.#peers.set(member.id, peer);
       if (peer.link.isUp("control") && peer.link.isUp("data")) run(this.#handshake(peer));
     }
@@ -276,7 +283,7 @@ export class Peers {
       const asked = logs.changes;
       const position = logs.of(peer.member.incarnation);
       const hello = { op: "hello", versions: PROTOCOL_VERSIONS, cluster, leader, position };
-      const answer = yield* wait(link.call(hello, TIMEOUT_MS));
+      const answer = yield* wait(link.call(hello, this.#host.links.timeouts.lostMs));
       if (!isCurrent()) return;
       if (this.#isExpectedNode(peer, answer, asked)) {
         const times = timesOldDataAccepted(answer["log"]);

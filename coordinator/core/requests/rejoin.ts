@@ -23,8 +23,9 @@ import type { Leader } from "../leader.ts";
 import { checkZone } from "../rebalance/spread-zones.ts";
 import type { Links } from "../replicas/links.ts";
 import type { OldCopy } from "../replicas/old-copy.ts";
-import { DOWN_MS } from "../replicas/peers.ts";
 
+/** N11: how long a member must be silent at its old address before it may move. */
+const SILENT_MS_MIN = 3_000;
 const HELLO_TIMEOUT_MS = 1_000;
 const RETRY_MS = 250;
 
@@ -106,7 +107,7 @@ function refuseOldCopy(leader: Leader, copy: OldCopy): KvError {
 function* isAlive({ id, address, incarnation }: Member, leader: Leader, links: Links): Coroutine<boolean> {
   const { timers } = links;
   const link = links.to(address);
-  const until = timers.now + DOWN_MS;
+  const until = timers.now + SILENT_MS_MIN;
   while (timers.now < until) {
     const hello = { op: "hello", versions: PROTOCOL_VERSIONS };
     const answer = yield* wait(link.call(hello, HELLO_TIMEOUT_MS));

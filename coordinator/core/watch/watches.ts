@@ -40,8 +40,6 @@ const COLLECT_MS_MAX = 100;
 const CHANGES_PER_MS = 10;
 /** An outlet gets a message this often even without changes, which keeps its cursor fresh. */
 const CURSOR_MS = 1_000;
-/** A leader that no majority has confirmed for this long may have been replaced. */
-const UNCONFIRMED_MS_MAX = 2_000;
 
 type Start = Pick<Watcher, "state" | "since" | "isRewound"> & { readonly isNow?: true };
 /** The unsent changes of one prefix, by key. */
@@ -365,7 +363,7 @@ export class Watches {
   #obstacle(): KvError | undefined {
     const { active, heartbeats } = this.leader;
     if (!active) return new KvError("NOT_LEADER", "another coordinator leads now: watch there");
-    if (heartbeats.unconfirmedMs <= UNCONFIRMED_MS_MAX) return undefined;
+    if (!heartbeats.isLost) return undefined;
     return new KvError("NO_LEADER", "this leader cannot reach a majority of the voters");
   }
 

@@ -6,7 +6,7 @@ import { promisify } from "node:util";
 import { expect, test } from "vitest";
 import { APPLICATIONS_FILE } from "../../../coordinator/backup/folder/file-writer.ts";
 import { stateAt } from "../../../coordinator/backup/folder/point-in-time.ts";
-import { startCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster } from "../../support/test-cluster.ts";
 import { backupNames } from "../../coordinator/backup/backup-folders.ts";
 import { addApp, operatorOf } from "../../coordinator/redis/apps/shared-port.ts";
 import { LONG } from "../../support/long.ts";

@@ -2,7 +2,7 @@
 // write must be there, and every key must be linearizable. The tests with three nodes share a
 // cluster.
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
-import { PATIENT } from "../../support/patient.ts";
+import { IMPATIENT, PATIENT } from "../../support/patient.ts";
 import { closeEverything, expectAllServed, expectKept, loadOn } from "../../support/processes/cluster-checks.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { longTest } from "../../support/long.ts";
@@ -13,7 +13,7 @@ const STRETCH = 300;
 let cluster: ClusterProcess;
 
 beforeAll(async () => {
-  cluster = await ClusterProcess.start();
+  cluster = await ClusterProcess.start({ ...IMPATIENT });
 });
 beforeEach(() => cluster.restore());
 afterEach(() => closeEverything(cluster));
@@ -76,7 +76,7 @@ describe("all processes killed at once under load", () => {
 
 describe("two copies, which both belong to every quorum", () => {
   longTest("each replica is killed and restarted in turn: no acknowledged write is lost", async () => {
-    const pair = await ClusterProcess.start({ nodes: 2 });
+    const pair = await ClusterProcess.start({ nodes: 2, ...IMPATIENT });
     const load = await loadOn(pair);
     for (const id of ["A", "B"]) {
       await load.progress(STRETCH);

@@ -2,6 +2,7 @@
 import { afterEach, expect, test } from "vitest";
 import { soon, until } from "../../support/polling.ts";
 import { freePort } from "../../support/ports.ts";
+import { IMPATIENT } from "../../support/patient.ts";
 import { closeClusters, ClusterProcess } from "../../support/processes/cluster-process.ts";
 
 const WRITERS = 16;
@@ -24,7 +25,7 @@ async function otherLeader(cluster: ClusterProcess): Promise<string> {
 
 test("C8: through three kills of the leader, no write is unknown, and every counter is exact", async () => {
   const http = await freePort();
-  const cluster = await ClusterProcess.start({ coordinators: 3, http });
+  const cluster = await ClusterProcess.start({ coordinators: 3, http, ...IMPATIENT });
   const ask = async (method: string, target: string) => {
     const answer = await fetch(`http://127.0.0.1:${http}${target}?timeoutMs=60000`, { method, headers: FROM_PAGE });
     return { ...((await answer.json()) as { readonly value?: string }), status: answer.status };
@@ -59,7 +60,7 @@ test("C8: through three kills of the leader, no write is unknown, and every coun
 
 test("a write and a watch leave a stalled leader", async () => {
   const http = await freePort();
-  const cluster = await ClusterProcess.start({ coordinators: 3, http });
+  const cluster = await ClusterProcess.start({ coordinators: 3, http, ...IMPATIENT });
   const leader = await otherLeader(cluster);
   const ask = (method: string, target: string) =>
     fetch(`http://127.0.0.1:${http}${target}`, { method, headers: FROM_PAGE });

@@ -14,7 +14,7 @@ import { COMMANDS } from "../../../coordinator/shell/commands/catalogue.ts";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { put } from "../../coordinator/backup/backup-folders.ts";
 import { type Printed, type RunOptions, runLines, runWords, TextSink } from "../../coordinator/shell/run-shell.ts";
-import { PATIENT } from "../../support/patient.ts";
+import { IMPATIENT, PATIENT } from "../../support/patient.ts";
 import { soon, until } from "../../support/polling.ts";
 import { closeClusters, ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { startProgram } from "../../support/processes/node-process.ts";
@@ -23,7 +23,7 @@ let cluster: ClusterProcess;
 let kv: KvClient;
 
 beforeAll(async () => {
-  cluster = await ClusterProcess.start({ nodes: 1, coordinators: 2 });
+  cluster = await ClusterProcess.start({ nodes: 1, coordinators: 2, ...IMPATIENT });
   kv = await connect(cluster.addresses, PATIENT);
 });
 afterEach(() => cluster.restore());

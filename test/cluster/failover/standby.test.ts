@@ -6,7 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, afterEach, describe, expect, test } from "vitest";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
-import { PATIENT } from "../../support/patient.ts";
+import { IMPATIENT, PATIENT } from "../../support/patient.ts";
 import { until } from "../../support/polling.ts";
 import {
   closeEverything,
@@ -56,7 +56,7 @@ interface ClusterUnderLoad {
 
 /** Repairs the shared cluster, with `first` as its leader. */
 async function idleCluster(): Promise<ClusterProcess> {
-  shared ??= await ClusterProcess.start({ coordinators: 2 });
+  shared ??= await ClusterProcess.start({ coordinators: 2, ...IMPATIENT });
   await shared.restore();
   return shared;
 }
@@ -68,7 +68,7 @@ async function sharedCluster(options: Partial<LoadOptions> = LIGHT): Promise<Clu
 
 /** Starts a new cluster and clients. */
 async function newCluster(options: Partial<ClusterOptions>): Promise<ClusterUnderLoad> {
-  return await underLoad(await ClusterProcess.start({ coordinators: 2, ...options }));
+  return await underLoad(await ClusterProcess.start({ coordinators: 2, ...options, ...IMPATIENT }));
 }
 
 async function underLoad(cluster: ClusterProcess, options: Partial<LoadOptions> = LIGHT): Promise<ClusterUnderLoad> {
@@ -204,7 +204,7 @@ describe("a leader that hangs", () => {
 
 describe("the leader dies during a rebalance", () => {
   longTest("M1–M5, C1: the standby finishes the rebalance, and nothing is lost", async () => {
-    const cluster = await ClusterProcess.start({ coordinators: 2 });
+    const cluster = await ClusterProcess.start({ coordinators: 2, ...IMPATIENT });
     await fill(cluster, FILLED_TO_INTERRUPT);
     await cluster.startNode("D");
     const load = await loadOn(cluster, LIGHT);

@@ -9,7 +9,7 @@ import { afterEach, expect } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { longTest } from "../../support/long.ts";
-import { PATIENT } from "../../support/patient.ts";
+import { IMPATIENT, PATIENT } from "../../support/patient.ts";
 import { closeEverything, fill } from "../../support/processes/cluster-checks.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { limitCpu } from "../../support/processes/cpu-limit.ts";
@@ -19,7 +19,7 @@ const SHARE = Number(process.env["SHARE"] ?? 0.25);
 afterEach(() => closeEverything());
 
 longTest("a starved cluster needs one election, and finishes its rebalance", { timeout: 600_000 }, async () => {
-  const cluster = await ClusterProcess.start({ coordinators: 2 });
+  const cluster = await ClusterProcess.start({ coordinators: 2, ...IMPATIENT });
   await fill(cluster, 30_000);
   await using kv = await connect(cluster.addresses, PATIENT);
   await kv.atomic().put("a", "1").put("b", "1").commit(); // from now on, new leaders read the journals

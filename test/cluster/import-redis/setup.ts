@@ -6,7 +6,7 @@ import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import os from "node:os";
 import path from "node:path";
 import { RedisServer } from "../../../coordinator/redis/server.ts";
-import { startCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster } from "../../support/test-cluster.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import { NO_SECURITY } from "../../../shared/net/security.ts";
 import { replies, request, type Value } from "../../coordinator/redis/talk.ts";

@@ -9,7 +9,7 @@ import { withBackend } from "bullmq";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
 import { open } from "../../../coordinator/embedded/embedded.ts";
-import { startCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster } from "../../support/test-cluster.ts";
 import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
 import { connect, type Entry, type KvClient } from "../../../shared/client/client.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";

@@ -4,7 +4,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
 import { open } from "../../../coordinator/embedded/embedded.ts";
-import { startCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster } from "../../support/test-cluster.ts";
 import { connect } from "../../../shared/client/client.ts";
 import { NO_SECURITY } from "../../../shared/net/security.ts";
 import { servePort } from "../../coordinator/redis/apps/shared-port.ts";

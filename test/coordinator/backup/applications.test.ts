@@ -12,7 +12,7 @@ import { FolderReader } from "../../../coordinator/backup/folder/reader.ts";
 import { Follower, type Sink } from "../../../coordinator/backup/follower.ts";
 import { switchOver } from "../../../coordinator/backup/switchover.ts";
 import { UsageError } from "../../../coordinator/shell/failure.ts";
-import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import { finderAt } from "../../../shared/client/connection/discovery.ts";
 import { openSession, type Session } from "../../../shared/client/connection/session.ts";
 import type { KvError } from "../../../shared/errors.ts";

@@ -9,7 +9,7 @@ import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
 import { type Sink, Follower } from "../../../coordinator/backup/follower.ts";
 import { stateAt } from "../../../coordinator/backup/folder/point-in-time.ts";
 import { FolderReader } from "../../../coordinator/backup/folder/reader.ts";
-import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import { finderAt } from "../../../shared/client/connection/discovery.ts";
 import type { WatchedChange } from "../../../shared/protocol/client-messages.ts";

@@ -3,7 +3,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
 import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
-import { startCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster } from "../../support/test-cluster.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { soon } from "../../support/polling.ts";
 import { startProgram } from "../../support/processes/node-process.ts";

@@ -4,7 +4,7 @@ import { connect, type Socket } from "node:net";
 import { text as readAll } from "node:stream/consumers";
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { RedisServer } from "../../../coordinator/redis/server.ts";
-import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import { TokenSet } from "../../../shared/net/auth.ts";
 import { NO_SECURITY, type Security } from "../../../shared/net/security.ts";
 import { PATIENT } from "../../support/patient.ts";

@@ -2,7 +2,7 @@
 import { spawn, spawnSync } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { RedisServer } from "../../../coordinator/redis/server.ts";
-import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import { NO_SECURITY } from "../../../shared/net/security.ts";
 import { PATIENT } from "../../support/patient.ts";

@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { KvError } from "../../../shared/errors.ts";
 import { LargeCollections } from "../../../coordinator/redis/large-collections.ts";
 import { Warnings } from "../../../coordinator/redis/warnings.ts";
-import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import { followFakeTime } from "../../support/fake-time.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { soon } from "../../support/polling.ts";

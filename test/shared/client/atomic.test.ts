@@ -1,6 +1,6 @@
 // `kv.atomic` and `kv.transaction`, with a real cluster in this process.
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import type { Atomic } from "../../../shared/client/atomic.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import type { OperationOptions } from "../../../shared/client/options.ts";

@@ -2,7 +2,7 @@
 // cluster in this process, or to a fake coordinator.
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
-import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import { attempt, type Bounds, connect, type KvClient } from "../../../shared/client/client.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import { LONG } from "../../support/long.ts";

@@ -2,7 +2,7 @@
 // run one after the other on a twin of each key.
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
-import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import { type Atomic, type KvClient, KvError } from "../../../shared/client/client.ts";
 import { LONG } from "../../support/long.ts";
 import { PATIENT } from "../../support/patient.ts";

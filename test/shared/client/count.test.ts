@@ -1,6 +1,6 @@
 // `kv.count({ prefix })`, with a real cluster in this process.
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import type { CountOptions, KvClient } from "../../../shared/client/client.ts";
 import { PATIENT } from "../../support/patient.ts";
 

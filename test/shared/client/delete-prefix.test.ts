@@ -1,6 +1,6 @@
 // `kv.deletePrefix` and `stream.delete`. The simulator has the latter beside writers and faults.
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
-import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import { type KvClient, KvError } from "../../../shared/client/client.ts";
 import { opened, useDataDirectories } from "../../coordinator/embedded/folders.ts";
 import { PATIENT } from "../../support/patient.ts";

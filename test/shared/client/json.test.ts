@@ -2,7 +2,7 @@
 import { promisify } from "node:util";
 import { runInNewContext } from "node:vm";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
-import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import { type SessionData, SessionStore } from "../../../shared/client/adapters/session.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import { PATIENT } from "../../support/patient.ts";

@@ -2,7 +2,7 @@
 // own partition function, UTF-8 byte order, and scans of a real cluster in this process.
 import fc from "fast-check";
 import { expect, expectTypeOf, onTestFinished, test, vi } from "vitest";
-import { startCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster } from "../../support/test-cluster.ts";
 import { key, type KeyPart } from "../../../shared/client/client.ts";
 import { checkKey } from "../../../shared/client/options.ts";
 import { folderOf } from "../../../shared/model/folders.ts";

@@ -1,6 +1,6 @@
 // The copy that `live` keeps, with a real cluster in this process.
 import { afterAll, beforeAll, expect, expectTypeOf, test } from "vitest";
-import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
 import type { StandardSchema } from "../../../shared/client/schema.ts";
 import { longTest } from "../../support/long.ts";

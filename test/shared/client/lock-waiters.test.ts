@@ -1,6 +1,6 @@
 // Waiters for a lock get their turn, in a real cluster in this process.
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import { PATIENT } from "../../support/patient.ts";
 
 let cluster: TestCluster;

@@ -1,7 +1,7 @@
 // `kv.prefix`, with a real cluster in this process.
 import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import { KeyvStore } from "../../../shared/client/adapters/keyv.ts";
 import { RateLimitStore } from "../../../shared/client/adapters/rate-limit.ts";
 import { SessionStore } from "../../../shared/client/adapters/session.ts";

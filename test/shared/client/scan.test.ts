@@ -1,6 +1,6 @@
 // Scans of keys with the same partition key, with a real cluster in this process.
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import type { ScanOptions } from "../../../shared/client/options.ts";
 import { PATIENT } from "../../support/patient.ts";

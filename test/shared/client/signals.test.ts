@@ -1,7 +1,7 @@
 // Node.js keeps a signal of `AbortSignal.any` in memory for as long as it has a listener.
 import { getEventListeners } from "node:events";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
-import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import { onAbort } from "../../../shared/client/abort.ts";
 import { PATIENT } from "../../support/patient.ts";

@@ -2,7 +2,7 @@
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { inspect } from "node:util";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import type { KvClient, TracedOperation } from "../../../shared/client/client.ts";
 import { opened, useDataDirectories } from "../../coordinator/embedded/folders.ts";
 import { PATIENT } from "../../support/patient.ts";

@@ -1,7 +1,7 @@
 // Expiry, atomic updates, locks and scans with values. The client library talks to a real cluster
 // in this process.
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import { attempt, type KvClient } from "../../../shared/client/client.ts";
 import { PATIENT } from "../../support/patient.ts";
 

@@ -1,6 +1,6 @@
 // How a watch ends, and what it does to others, with a real cluster in this process.
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
-import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import { ChangeFeed } from "../../../shared/client/watches/change-feed.ts";
 import type { Change, KvClient } from "../../../shared/client/client.ts";
 import { PATIENT } from "../../support/patient.ts";

@@ -83,7 +83,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
   "coordinator/core/election/heartbeats.ts": [
     ["A5-lease", "return <<this.#host.timers.now - this.#confirmedAt>>;", "0"],
     ["C18", "this.#host.holdsLock === true", "false"],
-    ["C10-follow", "this.#host.timers.now - this.#answeredAt < LOST_AFTER_MS", "true"],
+    ["C10-follow", "this.#host.timers.now - this.#answeredAt < this.#host.timeouts.lostMs", "true"],
   ],
   "coordinator/core/requests/applications.ts": [
     [ALWAYS, '<<}>> from "../coroutine', ", run as runDetached }"], // for A1
@@ -311,7 +311,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
   ],
   "coordinator/core/pubsub/relay.ts": [
     ["P3-slow", 'this.#end(port, "the port reads its messages too slowly")', "undefined"],
-    ["P4-leader", "now - (this.#lapsedAt ?? now) > LOST_AFTER_MS", "false"],
+    ["P4-leader", "now - (this.#lapsedAt ?? now) > LAPSED_MS_MAX", "false"],
     ["P6", "if (<<earlier>>)", "false"],
   ],
   "shared/client/connection/channels.ts": [

@@ -11,7 +11,7 @@ import { openSession, type Session } from "../../../shared/client/connection/ses
 import { KvError } from "../../../shared/errors.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { AnswerTo, CoordinatorRole } from "../../../shared/protocol/client-messages.ts";
-import { PATIENT } from "../patient.ts";
+import { ELECTION_TIMEOUT_MS, PATIENT } from "../patient.ts";
 import { until } from "../polling.ts";
 import { freePort } from "../ports.ts";
 import { buildProgram, type Ended, killProcess, type NodeProcess, startProgram } from "./node-process.ts";
@@ -47,6 +47,8 @@ export interface ClusterOptions {
   readonly http?: number;
   /** `--max-value` of the coordinators. Default: that of the program. */
   readonly valueBytesMax?: number;
+  /** `--election-timeout`, for a test of a hang. Default: one that no slow machine reaches. */
+  readonly electionTimeoutMs?: number;
   /** Folder of another build, whose programs are started in place of ours. */
   readonly build?: string | undefined;
 }
@@ -73,10 +75,13 @@ export class ClusterProcess {
   readonly #state: readonly string[];
   readonly #http: readonly string[];
   readonly #maxValue: readonly string[];
+  readonly #electionTimeout: readonly string[];
   /** Folder of the build that is started from now on. Undefined: ours. */
   build: string | undefined;
 
-  private constructor({ oneClusterFile = false, state, http, valueBytesMax, build, zones = [] }: ClusterOptions) {
+  private constructor(options: ClusterOptions) {
+    const { oneClusterFile = false, state, http, valueBytesMax, build, zones = [] } = options;
+    this.#electionTimeout = ["--election-timeout", String(options.electionTimeoutMs ?? ELECTION_TIMEOUT_MS)];
     this.#zones = zones;
     this.build = build;
     this.#oneClusterFile = oneClusterFile;
@@ -186,6 +191,7 @@ export class ClusterProcess {
       ...where,
       ...this.#state,
       ...this.#maxValue,
+      ...(this.build === undefined ? this.#electionTimeout : []), // earlier releases lack it
     ];
     const process = startProgram("runtime", args, this.folder, [], this.build);
     this.#coordinators.set(name, { port, process });

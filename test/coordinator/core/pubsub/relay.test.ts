@@ -1,6 +1,6 @@
 // The leader keeps applications apart in pub/sub, whatever their connections send.
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../../support/test-cluster.ts";
 import { openSession, type Session } from "../../../../shared/client/connection/session.ts";
 import { addApp, operatorOf } from "../../redis/apps/shared-port.ts";
 import { PATIENT } from "../../../support/patient.ts";

@@ -3,6 +3,7 @@ import { type Answer, Link } from "../../../../coordinator/core/replicas/link.ts
 import { BATCH_LINE_BYTES, LINK_UNANSWERED_BYTES_MAX } from "../../../../shared/limits.ts";
 import type { ClusterId, Incarnation, NodeId } from "../../../../shared/model/record.ts";
 import type { DataOp, OpResult } from "../../../../shared/protocol/node-messages.ts";
+import { timeoutsOf } from "../../../../coordinator/core/timeouts.ts";
 import { Timers } from "../../../../shared/timers.ts";
 
 const TARGET = {
@@ -179,11 +180,11 @@ test("a node that owes an answer is silent after a second, but time in which our
   const timers = new Timers(0);
   const link = new Link("127.0.0.1:5001", { timers, send: () => {} });
   link.connected("control");
-  expect(link.isSilent(5_000)).toBe(false); // it owes nothing
+  expect(link.isSilent(5_000, timeoutsOf())).toBe(false); // it owes nothing
   link.call({ op: "ping" }, 60_000);
-  expect([link.isSilent(1_000), link.isSilent(1_001)]).toEqual([false, true]);
+  expect([link.isSilent(1_000, timeoutsOf()), link.isSilent(1_001, timeoutsOf())]).toEqual([false, true]);
   link.resetSilence(900);
-  expect([link.isSilent(1_900), link.isSilent(1_901)]).toEqual([false, true]);
+  expect([link.isSilent(1_900, timeoutsOf()), link.isSilent(1_901, timeoutsOf())]).toEqual([false, true]);
 });
 
 test("a node counts as silent if one connection has owed an answer for 12 s, even if it answers on another", () => {
@@ -196,13 +197,13 @@ test("a node counts as silent if one connection has owed an answer for 12 s, eve
   link.ask({ op: "roles" }, 60_000);
   for (let now = 0; now <= 12_000; now += 500) {
     timers.advance(now);
-    expect(link.isSilent(now)).toBe(false);
+    expect(link.isSilent(now, timeoutsOf())).toBe(false);
     link.call({ op: "ping" }, 60_000);
     link.received({ id: lines.at(-1)?.id, status: "ok" });
   }
-  expect(link.isSilent(12_001)).toBe(true);
+  expect(link.isSilent(12_001, timeoutsOf())).toBe(true);
   link.received({ id: lines[0]?.id, status: "ok" });
-  expect(link.isSilent(12_001)).toBe(false);
+  expect(link.isSilent(12_001, timeoutsOf())).toBe(false);
 });
 
 test("reads that a node has put off for large values are asked again in two lines, in their order", () => {

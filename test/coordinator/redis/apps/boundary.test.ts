@@ -9,7 +9,7 @@ import { text } from "node:stream/consumers";
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { createContext } from "../../../../coordinator/redis/context.ts";
-import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../../support/test-cluster.ts";
 import type { KvClient } from "../../../../shared/client/client.ts";
 import type { Session } from "../../../../shared/client/connection/session.ts";
 import { LONG } from "../../../support/long.ts";

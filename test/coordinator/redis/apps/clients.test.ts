@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { ScanCursors } from "../../../../coordinator/redis/scan-cursors.ts";
-import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../../support/test-cluster.ts";
 import type { KvClient } from "../../../../shared/client/client.ts";
 import type { Session } from "../../../../shared/client/connection/session.ts";
 import { NO_SECURITY } from "../../../../shared/net/security.ts";

@@ -7,7 +7,7 @@ import { WRONG_TYPE } from "../../../../coordinator/redis/keyspace/working-set.t
 import { NULL_ARRAY, type Reply } from "../../../../coordinator/redis/resp.ts";
 import { RedisServer } from "../../../../coordinator/redis/server.ts";
 import { RedisSession } from "../../../../coordinator/redis/session.ts";
-import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../../support/test-cluster.ts";
 import { NO_SECURITY } from "../../../../shared/net/security.ts";
 import { memoryStore } from "../memory-store.ts";
 import { ask, replies, type Value } from "../talk.ts";

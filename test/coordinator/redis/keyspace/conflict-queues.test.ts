@@ -4,7 +4,7 @@ import { expect, test, vi } from "vitest";
 import { createContext } from "../../../../coordinator/redis/context.ts";
 import { encode } from "../../../../coordinator/redis/resp.ts";
 import { RedisSession } from "../../../../coordinator/redis/session.ts";
-import { startCluster } from "../../../../coordinator/testing/cluster.ts";
+import { startCluster } from "../../../support/test-cluster.ts";
 import { PATIENT } from "../../../support/patient.ts";
 
 const CLIENTS = 30;

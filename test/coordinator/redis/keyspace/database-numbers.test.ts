@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { portCommand } from "../../../../coordinator/cli/up/local-redis.ts";
 import { RedisServer } from "../../../../coordinator/redis/server.ts";
-import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../../support/test-cluster.ts";
 import { NO_SECURITY } from "../../../../shared/net/security.ts";
 import { ask } from "../talk.ts";
 import { PATIENT } from "../../../support/patient.ts";

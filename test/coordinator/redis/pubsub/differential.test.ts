@@ -6,7 +6,7 @@ import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { RedisServer } from "../../../../coordinator/redis/server.ts";
-import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../../support/test-cluster.ts";
 import { NO_SECURITY } from "../../../../shared/net/security.ts";
 import { LONG } from "../../../support/long.ts";
 import { PATIENT } from "../../../support/patient.ts";

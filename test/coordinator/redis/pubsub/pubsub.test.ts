@@ -3,7 +3,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from "vitest";
 import { MessageFrames } from "../../../../coordinator/redis/pubsub/frames.ts";
 import { RedisServer } from "../../../../coordinator/redis/server.ts";
-import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../../support/test-cluster.ts";
 import type { KvClient } from "../../../../shared/client/client.ts";
 import { TokenSet } from "../../../../shared/net/auth.ts";
 import { NO_SECURITY, type Security } from "../../../../shared/net/security.ts";

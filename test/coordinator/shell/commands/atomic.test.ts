@@ -1,7 +1,7 @@
 // The command `atomic`, against a real cluster in this process.
 import { Readable } from "node:stream";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../../support/test-cluster.ts";
 import type { KvClient } from "../../../../shared/client/client.ts";
 import { openSession } from "../../../../shared/client/connection/session.ts";
 import { KvError } from "../../../../shared/errors.ts";

@@ -1,7 +1,7 @@
 // `del --prefix` on a real cluster. The fake one only stands in where an answer must fail or hang.
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../../support/test-cluster.ts";
 import type { KvClient } from "../../../../shared/client/client.ts";
 import { openSession } from "../../../../shared/client/connection/session.ts";
 import { KvError } from "../../../../shared/errors.ts";

@@ -2,7 +2,7 @@
 import { setImmediate as nextIteration } from "node:timers/promises";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { Reservations } from "../../../../coordinator/core/transactions/reservations.ts";
-import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../../support/test-cluster.ts";
 import { bullmqBackend } from "../../../../shared/client/adapters/bullmq.ts";
 import { addJob } from "../../../../shared/client/adapters/bullmq/operations/add.ts";
 import { HeadCache } from "../../../../shared/client/adapters/bullmq/store/head-cache.ts";

@@ -1,6 +1,6 @@
 // The driver's watch, with a real cluster in this process.
 import { expect, onTestFinished, test } from "vitest";
-import { startCluster } from "../../../../coordinator/testing/cluster.ts";
+import { startCluster } from "../../../support/test-cluster.ts";
 import { storageDriver } from "../../../../shared/client/adapters/unstorage.ts";
 import { PATIENT } from "../../../support/patient.ts";
 import { soon } from "../../../support/polling.ts";

@@ -1,6 +1,6 @@
 // Pub/sub over real connections. The simulator covers faults of the leader.
 import { expect, onTestFinished, test } from "vitest";
-import { type ClusterOptions, startCluster } from "../../../../coordinator/testing/cluster.ts";
+import { type ClusterOptions, startCluster } from "../../../support/test-cluster.ts";
 import { openChannels } from "../../../../shared/client/connection/channels.ts";
 import { openSession } from "../../../../shared/client/connection/session.ts";
 import { CHANNEL_BYTES_MAX, PORT_UNREAD_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT } from "../../../../shared/limits.ts";

@@ -1,6 +1,6 @@
 // `LeaderFinder.searchOnce` against a real cluster. The simulator covers the continuous search.
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../../support/test-cluster.ts";
 import { LeaderFinder } from "../../../../shared/client/connection/leader-finder.ts";
 import { openSession } from "../../../../shared/client/connection/session.ts";
 import { KvError } from "../../../../shared/errors.ts";

@@ -1,6 +1,6 @@
 // Reads at level `quorum` from the storage nodes, with a real cluster in this process.
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../../support/test-cluster.ts";
 import type { KvClient } from "../../../../shared/client/client.ts";
 import { openSession } from "../../../../shared/client/connection/session.ts";
 import { PATIENT } from "../../../support/patient.ts";

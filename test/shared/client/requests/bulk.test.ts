@@ -2,7 +2,7 @@
 // Random programs await nothing, and a Map that runs them one by one has the right results.
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
-import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../../support/test-cluster.ts";
 import type { KvClient } from "../../../../shared/client/client.ts";
 import { Pacer } from "../../../../shared/client/requests/pacer.ts";
 import { BULK_ORDERED_KEYS_MAX } from "../../../../shared/limits.ts";
