@@ -1,4 +1,4 @@
-// Installs packages with npm, compiles with tsc, and bundles the library. start.mjs loads this file
+// Installs packages with npm, compiles with tsc, and bundles the result. start.mjs loads this file
 // only if something is missing or outdated. A lock allows one process at a time (lock.mjs), and a
 // stamp file records each successful step (freshness.mjs). The output of npm and tsc is shown only
 // if they fail.

@@ -1,13 +1,16 @@
 // Makes dist/bundle/ from what tsc has compiled. The `import` conditions of package.json name it,
 // because Node.js needs about a millisecond for each ES module, and `open` has 300 of them.
 //
-// All entries are bundled together, so each module is in one file, and there is one `KvError`. The
-// source maps lead to the compiled files, which the package has for its programs.
+// All entries of the library are bundled together, so each module is in one file, and there is one
+// `KvError`. The programs have a bundle of their own, which would otherwise split the library's
+// into more files. The source maps lead to the compiled files, which are in the package, too.
 
 import { readFileSync, rmSync } from "node:fs";
 import path from "node:path";
 
 const FOLDER = "./dist/bundle/";
+/** `launch` of start.mjs looks for them in dist/bundle/programs/. */
+const PROGRAMS = ["coordinator/main.js", "storage-node/main.js"];
 /** What the CommonJS entries import. */
 const FOR_COMMONJS = ["coordinator/embedded/stores.js", "coordinator/testing/test-cluster.js"];
 /** It finds out from its own place whether the application has bundled it. */
@@ -23,25 +26,49 @@ export async function bundle(root) {
   const { exports = {} } = JSON.parse(readFileSync(path.join(root, "package.json"), "utf8"));
   const entries = Object.values(exports).flatMap((target) => target.import?.default.slice(FOLDER.length) ?? []);
   if (entries.length === 0) return;
-  const input = [...entries, ...FOR_COMMONJS].map((file) => [file.replace(/\.js$/, ""), path.join(dist, file)]);
   const { build } = await import("rolldown"); // the packages may have been installed just now
+  /** @type {(files: string[], dir: string, ...plugins: import("rolldown").Plugin[]) => Promise<unknown>} */
+  const bundleInto = (files, dir, ...plugins) =>
+    build({
+      input: Object.fromEntries(files.map((file) => [file.replace(/\.js$/, ""), path.join(dist, file)])),
+      platform: "node",
+      tsconfig: false,
+      external: (id) => !id.startsWith(".") && !path.isAbsolute(id),
+      plugins: [...plugins, keepFiles(dist, dir)],
+      output: { dir, keepNames: true, comments: false, sourcemap: true, sourcemapExcludeSources: true },
+    });
   rmSync(folder, { recursive: true, force: true });
-  await build({
-    input: Object.fromEntries(input),
-    platform: "node",
-    tsconfig: false,
-    external: (id) => !id.startsWith(".") && !path.isAbsolute(id),
-    plugins: [keepFiles(dist)],
-    output: { dir: folder, keepNames: true, comments: false, sourcemap: true, sourcemapExcludeSources: true },
-  });
+  await bundleInto([...entries, ...FOR_COMMONJS], folder);
+  await bundleInto(PROGRAMS, path.join(folder, "programs"), keepUrls(dist));
+}
+
+/**
+ * Gives each module the URL of its compiled file. The library cannot have that, because an
+ * application's bundler would take such a URL for an asset.
+ * @param {string} dist
+ * @returns {import("rolldown").Plugin}
+ */
+function keepUrls(dist) {
+  return {
+    name: "keep-urls",
+    transform(code, id) {
+      if (!code.includes("import.meta.url")) return null;
+      const file = path.relative(dist, id).replaceAll(path.sep, "/");
+      return {
+        code: code.replaceAll("import.meta.url", `new URL("${DIST}/${file}", import.meta.url).href`),
+        map: null,
+      };
+    },
+  };
 }
 
 /**
  * Lets modules find the files beside them.
  * @param {string} dist
+ * @param {string} folder Of the bundle.
  * @returns {import("rolldown").Plugin}
  */
-function keepFiles(dist) {
+function keepFiles(dist, folder) {
   return {
     name: "keep-files",
     resolveId: (id) =>
@@ -53,7 +80,7 @@ function keepFiles(dist) {
       return { code: code.replaceAll("import.meta.dirname", dirname), map: null }; // the lines stay
     },
     renderChunk(code, { fileName }) {
-      const toDist = path.posix.relative(path.posix.join("/bundle", path.posix.dirname(fileName)), "/");
+      const toDist = path.relative(path.dirname(path.join(folder, fileName)), dist).replaceAll(path.sep, "/");
       return code.includes(DIST) ? { code: code.replaceAll(DIST, toDist), map: null } : null;
     },
   };

@@ -34,7 +34,9 @@ export async function launch(entry) {
   if (existsSync(path.join(ROOT, "tsconfig.build.json")) && process.env.HOLDFAST_SKIP_BUILD !== "1") {
     await prepare(PROGRAM, entry);
   }
-  await runMain(entry);
+  // The bundle starts sooner. A build by tsc alone has none.
+  const bundled = path.join("bundle", "programs", entry);
+  await runMain(existsSync(path.join(ROOT, "dist", bundled)) ? bundled : entry);
 }
 
 /**
