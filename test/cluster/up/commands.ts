@@ -6,7 +6,7 @@ import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { afterEach } from "vitest";
 import { until } from "../../support/polling.ts";
-import { killNodes } from "../../support/processes/node-process.ts";
+import { killNodes, programEnv } from "../../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
 
 export const RUNTIME = fileURLToPath(new URL("../../../runtime", import.meta.url));
@@ -42,7 +42,7 @@ export async function runtime(
   const child = spawn(process.execPath, [RUNTIME, ...args], {
     cwd,
     timeout: LIMIT_MS,
-    env: { ...process.env, ...env, HOLDFAST_SKIP_BUILD: "1" },
+    env: { ...programEnv(), ...env },
   });
   child.stdin.on("error", () => {}).end(input); // a refused command does not read it
   const [out, err] = await Promise.all([text(child.stdout), text(child.stderr), once(child, "close")]);

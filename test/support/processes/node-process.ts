@@ -51,6 +51,12 @@ export function buildProgram(): void {
   isBuilt = true;
 }
 
+/** The environment for our programs. */
+export function programEnv(): NodeJS.ProcessEnv {
+  // With extra certificates, Node.js parses all of its own as it starts, which takes 0.2 s.
+  return { ...process.env, HOLDFAST_SKIP_BUILD: "1", NODE_EXTRA_CA_CERTS: undefined };
+}
+
 export function startNode(args: readonly string[], folder: string): NodeProcess {
   return startProgram("node_server", args, folder);
 }
@@ -68,9 +74,7 @@ export function startProgram(
   build = ROOT,
 ): NodeProcess {
   const [command = "", ...rest] = [...wrapper, process.execPath, path.join(build, program), ...args];
-  // With extra certificates, Node.js parses all of its own as it starts, which takes 0.2 s.
-  const env = { ...process.env, HOLDFAST_SKIP_BUILD: "1", NODE_EXTRA_CA_CERTS: undefined };
-  const child = spawn(command, rest, { cwd: folder, env, stdio: ["ignore", "pipe", "pipe"] });
+  const child = spawn(command, rest, { cwd: folder, env: programEnv(), stdio: ["ignore", "pipe", "pipe"] });
   let stdout = "";
   let stderr = "";
   child.stdout.setEncoding("utf8").on("data", (text: string) => (stdout += text));
