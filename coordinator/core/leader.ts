@@ -292,17 +292,26 @@ export class Leader {
     run(this.#startBackgroundWork(this.#recovery));
   }
 
-  /** Clients wait for the connections and for the recovery, so these get the CPU first. */
+  /**
+   * Clients wait for the connections and for the recovery, so these get the CPU first. Each task
+   * begins in an iteration of its own, because no heartbeat is sent during one.
+   */
   *#startBackgroundWork(recovery: Future<void>): Coroutine<void> {
     const { timers, peers } = this.epoch;
     const until = timers.now + CLIENTS_FIRST_MS;
     const isReady = (): boolean =>
       recovery.done && peers.all().every((peer) => peer.up || !peer.upOrRecovering(timers.now));
     while (this.#active && !isReady() && timers.now < until) yield* wait(sleep(timers, POLL_MS));
-    run(this.antiEntropy.run());
-    run(this.antiEntropy.tombstoneGc.run(() => this.time.known));
-    sweepExpired(this.epoch, this.sequencer);
-    this.topology.resume();
+    const tasks = [
+      () => this.topology.resume(),
+      () => sweepExpired(this.epoch, this.sequencer),
+      () => run(this.antiEntropy.run()),
+      () => run(this.antiEntropy.tombstoneGc.run(() => this.time.known)),
+    ];
+    for (const begin of tasks) {
+      yield* wait(sleep(timers, POLL_MS));
+      if (this.#active) begin();
+    }
   }
 
   #superviseNodes(): void {

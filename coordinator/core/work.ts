@@ -10,7 +10,7 @@ import { type Coroutine, sleep, wait } from "./coroutine.ts";
 export type Work<T> = Generator<number, T, void>;
 
 /** A slice takes a few ms before V8 has compiled it. */
-const SLICES_PER_PASS = 4;
+const SLICES_PER_PASS = 8;
 
 /** Lets the event loop run between slices. */
 export function* inSlices<T>(timers: Timers, work: Work<T>): Coroutine<T> {
@@ -20,8 +20,13 @@ export function* inSlices<T>(timers: Timers, work: Work<T>): Coroutine<T> {
     handled += step.value;
     if (handled < SLOTS / SLICES_PER_PASS) continue;
     handled = 0;
-    yield* wait(sleep(timers, 1));
+    yield* nextIteration(timers);
   }
+}
+
+/** Lets the event loop run between two steps that each go through all slots. */
+export function nextIteration(timers: Timers): Coroutine<void> {
+  return wait(sleep(timers, 1));
 }
 
 export function atOnce<T>(work: Work<T>): T {

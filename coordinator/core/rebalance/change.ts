@@ -19,7 +19,7 @@ import {
 import type { OperationChange, TopologyChange } from "../../../shared/protocol/client-messages.ts";
 import { diffMembers, targetPlacement } from "../ring/plan.ts";
 import type { Incarnation } from "../../../shared/model/record.ts";
-import { atOnce, type Work } from "../work.ts";
+import { atOnce, forAllSlots, type Work } from "../work.ts";
 import type { SlotSize } from "./slot-sizes.ts";
 import type { Move } from "./steps.ts";
 
@@ -172,11 +172,13 @@ export function isAutomatic({ op }: OperationChange): boolean {
 
 /** Every slot that is not where it should be, with the members that it should have. */
 export function* allMoves(state: ClusterState): Work<Move[]> {
-  const moves = (yield* targetPlacement(state)).map((members, slot) => ({ slot, members }));
-  return moves.filter(({ slot, members }) => {
+  const placement = yield* targetPlacement(state);
+  const moves = yield* forAllSlots((slot) => {
+    const members = placement[slot] ?? [];
     const { added, removed } = diffMembers(state.slots[slot]?.members ?? [], members);
-    return added.length + removed.length > 0;
+    return added.length + removed.length > 0 ? [{ slot, members }] : [];
   });
+  return moves.flat();
 }
 
 /**

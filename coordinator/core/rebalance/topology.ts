@@ -14,7 +14,7 @@ import type { OperationChange, OperationStatus, TopologyChange } from "../../../
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { VoterConditions } from "../election/voter-set.ts";
 import type { Epoch } from "../epoch.ts";
-import { inSlices } from "../work.ts";
+import { inSlices, nextIteration } from "../work.ts";
 import { adjustVoters } from "./adjust-voters.ts";
 import {
   allMoves,
@@ -267,9 +267,11 @@ export class Topology {
    * can end. Slots that lack dead nodes need no operation: they follow when these nodes are back.
    */
   *#move(operation: TopologyOperation, progress: OperationProgress): Coroutine<string | undefined> {
+    const { timers } = this.#epoch;
     // Only this operation changes members and slots, so the placement is still right at its end.
-    const moves = yield* inSlices(this.#epoch.timers, movesForChange(this.#epoch.state, operation.change));
+    const moves = yield* inSlices(timers, movesForChange(this.#epoch.state, operation.change));
     const { sizeOf } = slotSizes(this.#epoch, yield* askNodes(this.#epoch, true));
+    yield* nextIteration(timers);
     if (!this.#epoch.active()) return undefined;
     const { ready, lost, silent } = sortMoves(this.#epoch, moves, this.#givenUp());
     progress.hasLeftSlots = lost.count > 0;
@@ -279,7 +281,8 @@ export class Topology {
     let aborted: string | undefined;
     let failures = 0;
     for (let left = progress.retries.order(ready); left.length > 0 && failures < FAILURES_MAX;) {
-      if (progress.cancelled) return undefined;
+      yield* nextIteration(timers);
+      if (progress.cancelled || !this.#epoch.active()) return undefined;
       const batch = nextBatch(progress.retries.next(left), sizeOf, progress.slotsMoved === 0);
       const failure = yield* this.#migrateBatch(operation, progress, batch);
       if (!this.#epoch.active()) return undefined;

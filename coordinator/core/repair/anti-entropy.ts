@@ -34,7 +34,8 @@ import { TombstoneGc } from "./tombstones.ts";
 const CHECK_MS = 200;
 /** Pause after a repair that failed, because its cause may last. */
 const RETRY_MS = 400;
-const SLOTS_AT_ONCE = 1_024;
+/** More would make a long iteration, above all in a new leader, which compares every slot. */
+const SLOTS_AT_ONCE = 256;
 /**
  * Slots compared at a time while clients are active. Computing digests blocks a node's clients, and
  * during a long comparison more slots differ because of new writes.

@@ -15,9 +15,8 @@ import { CopiesInZones, zoneGroups } from "./zones.ts";
 export function* balance(table: Assignment, targets: readonly number[], seed: number): Work<void> {
   const surplus: Surplus = (member) => table.slotsOf(member).size - targets[member]!;
   for (;;) {
-    const chains = cheapestChains(table, surplus);
+    const chains = yield* cheapestChains(table, surplus);
     if (chains.length === 0) break;
-    yield SLOTS;
     const impossible = new Set<string>();
     // A search is expensive, and the others above target can often begin the same chain.
     for (const [first, ...rest] of chains) {
@@ -55,7 +54,7 @@ function nameOf({ from, to }: Step): string {
  * Returns a chain to each member below target that is found with the fewest copies. Returns [] if
  * no member is above its target.
  */
-function cheapestChains(table: Assignment, surplus: Surplus): Step[][] {
+function* cheapestChains(table: Assignment, surplus: Surplus): Work<Step[][]> {
   let level = table.members.filter((member) => surplus(member) > 0);
   /** How each member was reached. Undefined for those above target, where chains begin. */
   const reachedBy = new Map<number, Step | undefined>(level.map((member) => [member, undefined]));
@@ -63,7 +62,7 @@ function cheapestChains(table: Assignment, surplus: Surplus): Step[][] {
   const open = table.zones.map((members) => new Set(members.filter((member) => !reachedBy.has(member))));
   const ends: number[] = [];
   /** Adds every member that one step reaches from the level. */
-  const expand = (isFree: boolean, into: number[]): void => {
+  function* expand(isFree: boolean, into: number[]): Work<void> {
     for (const from of level) {
       for (const slot of table.slotsOf(from)) {
         if (reachedBy.size === table.members.length) return;
@@ -73,13 +72,14 @@ function cheapestChains(table: Assignment, surplus: Surplus): Step[][] {
           (surplus(to) < 0 ? ends : into).push(to);
         }
       }
+      yield table.slotsOf(from).size;
     }
-  };
+  }
   const isFound = (): boolean => ends.length > 0;
   while (level.length > 0 && !isFound()) {
     const next: number[] = [];
-    expand(true, level);
-    if (!isFound()) expand(false, next);
+    yield* expand(true, level);
+    if (!isFound()) yield* expand(false, next);
     level = next;
   }
   return ends.map((end) => chainTo(end, reachedBy));

@@ -36,7 +36,7 @@ export class Slot {
   #state: SlotState = "open";
   #isRecovered: boolean;
   #members: readonly NodeId[];
-  #memberKey: string;
+  #memberKey: string | undefined;
   #quorum: number;
   #committedStamp: Stamp;
   #stamp: Stamp;
@@ -50,7 +50,6 @@ export class Slot {
   constructor(slot: number, members: readonly NodeId[], committed: Stamp, options: SlotOptions) {
     this.slot = slot;
     this.#members = members;
-    this.#memberKey = memberKeyOf(members);
     this.#quorum = majority(members.length);
     this.#committedStamp = committed;
     this.#stamp = highest(committed, [options.epoch, 0]);
@@ -97,7 +96,7 @@ export class Slot {
 
   /** The members as one sorted text. Slots with the same members have the same key. */
   get memberKey(): string {
-    return this.#memberKey;
+    return (this.#memberKey ??= this.#members.toSorted().join(" "));
   }
 
   /** Number of replicas that make a majority of the members. */
@@ -149,7 +148,7 @@ export class Slot {
     assert(this.#state === "sealed", "old members are sealed before new ones are committed");
     this.#state = "committed";
     this.#members = members;
-    this.#memberKey = memberKeyOf(members);
+    this.#memberKey = undefined;
     this.#quorum = majority(members.length);
     this.#committedStamp = stamp;
     this.#stamp = highest(stamp, this.#stamp);
@@ -235,8 +234,4 @@ interface SlotOptions {
   /** Whether an earlier leader may have left transactions open. */
   readonly hasJournal: boolean;
   readonly doubts: InDoubtTotals;
-}
-
-function memberKeyOf(members: readonly NodeId[]): string {
-  return [...members].sort().join(" ");
 }

@@ -30,6 +30,7 @@ import type { Epoch, StoredWrite } from "../epoch.ts";
 import { RECOVERY } from "../sequencer/operation.ts";
 import { highestOf } from "../sequencer/replica-io.ts";
 import type { Slot } from "../sequencer/slot.ts";
+import { nextIteration } from "../work.ts";
 import type { Journals } from "./journals.ts";
 import { attemptMs, LockedKey } from "./locked-key.ts";
 
@@ -99,6 +100,8 @@ export class TransactionRecovery {
   *run(): Coroutine<void> {
     const { timers, ticks, queues } = this.#epoch;
     const isOpen = ({ isDecided }: OpenTransaction): boolean => !isDecided;
+    // The iteration that creates a leader is long enough, and no node has answered its hello yet.
+    if (this.#slots.size > 0) yield* nextIteration(timers);
     while (!ticks.ended) {
       this.#answerArrived = new Future<void>();
       const urgent = this.#urgentSlots();

@@ -1,9 +1,6 @@
-// The leader dies during a rebalance, while each process has a quarter of a core. The new leader
+// The leader dies during a rebalance, while each process has a tenth of a core. The new leader
 // has to send heartbeats between its work, or a standby replaces it and begins the same work again.
 // The test prints the longest pause of writes. `SHARE=1` measures it without a limit.
-//
-// A new leader starts its background work in one iteration, which takes up to 190 ms of a slow
-// core. With `SHARE=0.1` that exceeds the election timeout, so the result depends on the machine.
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, expect } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
@@ -14,7 +11,7 @@ import { closeEverything, fill } from "../../support/processes/cluster-checks.ts
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { limitCpu } from "../../support/processes/cpu-limit.ts";
 
-const SHARE = Number(process.env["SHARE"] ?? 0.25);
+const SHARE = Number(process.env["SHARE"] ?? 0.1);
 
 afterEach(() => closeEverything());
 
