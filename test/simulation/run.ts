@@ -68,6 +68,8 @@ const EQUAL_MS_MAX = 60_000;
 /** Several grace periods, and retries of slots that differed. */
 const GARBAGE_MS_MAX = 40_000;
 const PURGE_STEPS_MS = [undefined, 5, 50];
+/** A run has one of these lists, from which a coordinator draws its timeout at each start. */
+const ELECTION_TIMEOUTS_MS = [[1_000], [1_000], [1_000], [1_000], [3_000], [1_000, 2_000, 8_000]];
 const WATCH_MS_MAX = 30_000;
 const WATCHER_ACTIONS = 40;
 
@@ -127,7 +129,14 @@ class Run {
       ...(awayAfterMs !== undefined && { awayAfterMs }),
       ...(replaceAfterMs !== undefined && { replaceAfterMs }),
     };
-    this.#world = new World(seed, { ...options, maintenance, readCache, ...(alone && { alone, etcd: false }) });
+    const timeouts = streamsOf(seed)("election timeouts");
+    const timeoutsMs = pick(timeouts, ELECTION_TIMEOUTS_MS) ?? [];
+    this.#world = new World(seed, {
+      ...options,
+      maintenance,
+      readCache,
+      ...(alone === true ? { alone, etcd: false } : { electionTimeoutMs: () => pick(timeouts, timeoutsMs) }),
+    });
     this.#random = this.#world.stream("topology changes");
     if (collects) this.#world.network.faults.clientLateMsMax = CLIENT_LATE_MS_WITH_COLLECTION;
     const purgeStepMsMax = pick(this.#world.stream("purges"), PURGE_STEPS_MS);
@@ -161,7 +170,7 @@ class Run {
     this.#faults = new Faults(this.#world, this.#scenario);
     if (this.#scenario.zones ?? hasZones(seed)) this.#zones = new Zones(this.#world);
     this.#changesLeft = this.#scenario.changes;
-    this.#world.trace(JSON.stringify(this.#scenario));
+    this.#world.trace(JSON.stringify({ ...this.#scenario, timeoutsMs }));
   }
 
   #underLoad({ large, bytesPerMs, slowBytesPerMs }: Load): LargeClients {

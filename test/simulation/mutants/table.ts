@@ -306,6 +306,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
   // Publish and subscribe.
   "coordinator/core/election/lease.ts": [
     ["P1", "unconfirmedMs <= LEASE_MS", "true"],
+    ["P1-timeout", "unconfirmedMs <= <<LEASE_MS>>", "this.#heartbeats.paused ? LEASE_MS : Infinity"],
     ["P1-sleep", "unconfirmedMs <= timers.now - this.#time.sleptAt", "true"],
     ["P2", "epoch.number === 1", "true"],
   ],

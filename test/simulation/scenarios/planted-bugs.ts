@@ -126,6 +126,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("W10", "any", "a catch-up that continues after a pause forgets the changes that were dropped"),
   bug("W11", "streaming", "a watcher gets keys of other partitions with a change"),
   bug("P1", "publishing", "a leader relays messages after its lease has run out"),
+  bug("P1-timeout", "publishing", "a longer election timeout extends the lease"),
   bug("P1-sleep", "publishing", "a leader trusts its lease after its machine has slept"),
   bug("P2", "publishing", "a new leader relays messages while the old one still may"),
   bug("P3", "publishing", "a port keeps its subscribers when it connects again"),

@@ -86,6 +86,7 @@ function subscriberLeftBehind(fault: (world: World) => void): Script {
 
 export const PUBSUB_SCRIPTS: Scripts = {
   P1: PUBLISH_AT_DEPOSED,
+  "P1-timeout": { ...PUBLISH_AT_DEPOSED, electionTimeoutMs: 10_000 },
   P2: PUBLISH_AT_DEPOSED,
 
   // The leader's machine sleeps, so its monotonic clock does not see the lease run out.

@@ -28,6 +28,8 @@ interface Setup {
   readonly readCache?: boolean;
   /** Whether it is an embedded store (C18), with one member. */
   readonly alone?: boolean;
+  /** Of every coordinator. Default: that of the program. */
+  readonly electionTimeoutMs?: number;
   /** The grace period of tombstones. */
   readonly collectAfterMs?: number;
   /** Average number of keys in a part of a slot (C13). */
@@ -68,7 +70,13 @@ export class ScriptedCluster {
     simulateSlots(slots);
     simulateParts(partKeys);
     const maintenance = collectAfterMs === undefined ? {} : { collectAfterMs };
-    this.world = new World(seed, { disabledRules, readCache, maintenance, alone });
+    this.world = new World(seed, {
+      disabledRules,
+      readCache,
+      maintenance,
+      alone,
+      electionTimeoutMs: () => setup.electionTimeoutMs,
+    });
     this.world.disks.canBeCopied = true;
     this.world.network.bytesPerMs = () => setup.bytesPerMs ?? Infinity;
     this.world.network.intercept = (passing) =>

@@ -29,6 +29,7 @@ export interface CoordinatorHost {
   readonly network: Network;
   readonly stream: Streams;
   readonly maintenance: Partial<Maintenance>;
+  readonly electionTimeoutMs: (() => number | undefined) | undefined;
   readonly readCache: boolean;
   /** Undefined: voters elect the leader. */
   readonly etcd: SimulatedEtcd | undefined;
@@ -97,6 +98,7 @@ export class SimulatedCoordinator {
         random,
         wallClock: () => this.process.wallTime,
         maintenance,
+        electionTimeoutMs: this.#host.electionTimeoutMs?.(),
         alone,
         ...(!readCache && { readCacheBytes: 0 }),
         ...(etcd && { etcd: { location: "etcd://simulated/k", prefix: "k" } }),

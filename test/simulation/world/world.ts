@@ -28,6 +28,8 @@ export interface WorldOptions {
   readonly disabledRules?: ReadonlySet<string>;
   /** When leaders repair, collect tombstones and replace nodes. */
   readonly maintenance?: Partial<Maintenance>;
+  /** Called for each start of a coordinator. Default: that of the program. */
+  readonly electionTimeoutMs?: () => number | undefined;
   /** Whether leaders cache values. Default: yes. */
   readonly readCache?: boolean;
   /** Whether an etcd elects the leader, and not voters. */
@@ -197,6 +199,7 @@ export class World {
       network: this.network,
       stream: this.stream,
       maintenance: this.#options.maintenance ?? {},
+      electionTimeoutMs: this.#options.electionTimeoutMs,
       readCache: this.#options.readCache ?? true,
       etcd: this.etcd,
       alone: this.#ownTime && { time: this.#ownTime },
