@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { startCluster, type TestCluster } from "../support/test-cluster.ts";
+import type { TestCluster } from "../../coordinator/testing/cluster.ts";
 import { KeyvStore } from "../../shared/client/adapters/keyv.ts";
 import { RateLimitStore } from "../../shared/client/adapters/rate-limit.ts";
 import { type SessionData, SessionStore } from "../../shared/client/adapters/session.ts";
@@ -11,12 +11,13 @@ import { type ErrorCode, KvError, type KvClient } from "../../shared/client/clie
 import { PATIENT } from "../support/patient.ts";
 import { HAS_PACKAGES, load } from "./packages.ts";
 import { Browser, express, type Handler, serve, sessions, type Site } from "./web.ts";
+import { startSmallCluster } from "./small-cluster.ts";
 
 let cluster: TestCluster;
 let kv: KvClient;
 
 beforeAll(async () => {
-  cluster = await startCluster();
+  cluster = await startSmallCluster();
   kv = await cluster.connect(PATIENT);
 });
 afterAll(() => cluster.close());

@@ -3,12 +3,13 @@ import { EventEmitter, once } from "node:events";
 import { type Job, withBackend } from "bullmq";
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import { startCluster, type TestCluster } from "../support/test-cluster.ts";
+import type { TestCluster } from "../../coordinator/testing/cluster.ts";
 import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { nextIteration } from "../../shared/process/timers.ts";
 import { LONG } from "../support/long.ts";
 import { PATIENT } from "../support/patient.ts";
 import type { BullMq } from "./bullmq.ts";
+import { startSmallCluster } from "./small-cluster.ts";
 
 const RUNS = { numRuns: LONG ? 30 : 8 };
 const OPTIONS = { connection: {} };
@@ -20,7 +21,7 @@ let bull: BullMq;
 let queues = 0;
 
 beforeAll(async () => {
-  cluster = await startCluster();
+  cluster = await startSmallCluster();
   bull = withBackend(bullmqBackend(await cluster.connect(PATIENT)));
 });
 afterAll(() => cluster.close());

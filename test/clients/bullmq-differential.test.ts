@@ -6,7 +6,7 @@ import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import type * as Bull from "bullmq";
 import fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
-import { startCluster, type TestCluster } from "../support/test-cluster.ts";
+import type { TestCluster } from "../../coordinator/testing/cluster.ts";
 import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import type { KvClient } from "../../shared/client/client.ts";
 import { LONG } from "../support/long.ts";
@@ -16,6 +16,7 @@ import { SEED } from "../support/seed.ts";
 import { compare, type Program, programs } from "./bullmq-programs/program.ts";
 import { FIRST_IDS, Side } from "./bullmq-programs/side.ts";
 import { HAS_PACKAGES, load } from "./packages.ts";
+import { startSmallCluster } from "./small-cluster.ts";
 
 const PROGRAMS = Number(process.env["PROGRAMS"] ?? (LONG ? 90 : 30));
 /** Programs per test. The clients are replaced after each, because they remember their queues. */
@@ -44,7 +45,7 @@ describe.skipIf(!HAS_PACKAGES || !HAS_REDIS)("BullMQ (needs redis-server, and te
   beforeAll(async () => {
     const port = await freePort();
     server = spawn("redis-server", ["--port", String(port), "--bind", "127.0.0.1", "--save", ""], { stdio: "ignore" });
-    cluster = await startCluster();
+    cluster = await startSmallCluster();
     const Client = load<new (options: object) => Redis>("ioredis");
     redis = new Client({ host: "127.0.0.1", port, maxRetriesPerRequest: null }).on("error", () => {});
     await redis.call("PING");

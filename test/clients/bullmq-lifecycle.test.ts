@@ -5,7 +5,7 @@ import { runInNewContext } from "node:vm";
 import { withBackend } from "bullmq";
 import fc from "fast-check";
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test, vi } from "vitest";
-import { startCluster, type TestCluster } from "../support/test-cluster.ts";
+import type { TestCluster } from "../../coordinator/testing/cluster.ts";
 import { addJob, bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { resumeFlows } from "../../shared/client/adapters/bullmq/operations/flow-steps.ts";
 import { unreachable } from "../../shared/client/adapters/bullmq/store/connection.ts";
@@ -19,6 +19,7 @@ import { KvError } from "../../shared/errors.ts";
 import { LONG } from "../support/long.ts";
 import { PATIENT } from "../support/patient.ts";
 import type { Closable } from "./bullmq.ts";
+import { startSmallCluster } from "./small-cluster.ts";
 
 const OPTIONS = { connection: {} };
 const HOUR_MS = 3_600_000;
@@ -29,7 +30,7 @@ let cluster: TestCluster;
 let kv: KvClient;
 
 beforeAll(async () => {
-  cluster = await startCluster();
+  cluster = await startSmallCluster();
   kv = await newClient();
 });
 afterEach(() => void vi.restoreAllMocks());

@@ -30,7 +30,7 @@ let flows: FlowProducer;
 const open: Closable[] = [];
 
 beforeAll(async () => {
-  cluster = await startCluster();
+  cluster = await startCluster({ nodes: 1 });
   kv = await cluster.connect(PATIENT);
   bull = withBackend(bullmqBackend(kv));
   flows = new bull.FlowProducer(OPTIONS) as FlowProducer;

@@ -1,12 +1,13 @@
 // BullMQ on our backend. BullMQ's own test suite runs outside the project: see docs/adapters.md.
 import { withBackend } from "bullmq";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { startCluster, type TestCluster } from "../support/test-cluster.ts";
+import type { TestCluster } from "../../coordinator/testing/cluster.ts";
 import { addJob, bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { attempt, type KvClient } from "../../shared/client/client.ts";
 import { PATIENT } from "../support/patient.ts";
 import { nextIteration } from "../../shared/process/timers.ts";
 import type { BullMq, Closable, Work } from "./bullmq.ts";
+import { startSmallCluster } from "./small-cluster.ts";
 
 /** BullMQ wants a connection, and passes it on. */
 const OPTIONS = { connection: {} };
@@ -19,7 +20,7 @@ describe("holdfast/bullmq", () => {
   const open: Closable[] = [];
 
   beforeAll(async () => {
-    cluster = await startCluster({ coordinators: 2 });
+    cluster = await startSmallCluster(2);
     kv = await cluster.connect(PATIENT);
     bull = withBackend(bullmqBackend(kv));
   });
@@ -96,7 +97,7 @@ describe("holdfast/bullmq", () => {
   });
 
   test("a job is refused unless its transaction stores it where the queue is", async () => {
-    const otherCluster = await startCluster();
+    const otherCluster = await startSmallCluster();
     onTestFinished(() => otherCluster.close());
     const clients: [place: string, KvClient][] = [
       ["root", kv],

@@ -1,10 +1,11 @@
 // An application that replaces the global `Promise`, as in `global.Promise = require("bluebird")`.
 import { withBackend } from "bullmq";
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test, vi } from "vitest";
-import { startCluster, type TestCluster } from "../support/test-cluster.ts";
+import type { TestCluster } from "../../coordinator/testing/cluster.ts";
 import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import type { KvClient } from "../../shared/client/client.ts";
 import { PATIENT } from "../support/patient.ts";
+import { startSmallCluster } from "./small-cluster.ts";
 
 /** As in Bluebird 3.7, `allSettled` returns objects with methods, and without a `status`. */
 class ForeignPromise<Value> extends Promise<Value> {}
@@ -26,7 +27,7 @@ let cluster: TestCluster;
 let kv: KvClient;
 
 beforeAll(async () => {
-  cluster = await startCluster();
+  cluster = await startSmallCluster();
   kv = await cluster.connect(PATIENT);
 });
 afterAll(() => cluster.close());

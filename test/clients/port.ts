@@ -1,9 +1,9 @@
 // A cluster in this process with a Redis port, for the tests in this folder.
 import { RedisServer } from "../../coordinator/redis/server.ts";
-import { startCluster } from "../support/test-cluster.ts";
 import type { KvClient } from "../../shared/client/client.ts";
 import { NO_SECURITY, type Security } from "../../shared/net/security.ts";
 import { PATIENT } from "../support/patient.ts";
+import { startSmallCluster } from "./small-cluster.ts";
 
 export interface RedisPort extends AsyncDisposable {
   readonly port: number;
@@ -17,7 +17,7 @@ export async function startPort(
   options: { readonly devCommands?: boolean; readonly security?: Security } = {},
 ): Promise<RedisPort> {
   const { devCommands = false, security = NO_SECURITY } = options;
-  const cluster = await startCluster();
+  const cluster = await startSmallCluster();
   const kv = await cluster.connect(PATIENT);
   const server = await RedisServer.start({ host: "127.0.0.1", port: 0, kv, security, devCommands, log: () => {} });
   return {

@@ -19,7 +19,7 @@ const EMBEDDED = new URL("../../dist/coordinator/embedded/embedded.js", import.m
 const EMBEDDED_APP = new URL("runtimes-embedded.mjs", import.meta.url).pathname;
 
 let cluster: TestCluster;
-beforeAll(async () => void (cluster = await startCluster()));
+beforeAll(async () => void (cluster = await startCluster({ nodes: 1 })));
 afterAll(() => cluster.close());
 
 const INSTALLED = RUNTIMES.filter(([, program]) => existsSync(program));

@@ -2,12 +2,13 @@
 import { promisify } from "node:util";
 import fastify, { type FastifyInstance, type FastifyPluginCallback, type FastifyRequest } from "fastify";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
+import type { TestCluster } from "../../../coordinator/testing/cluster.ts";
 import { type SessionData, SessionStore } from "../../../shared/client/adapters/session.ts";
 import { type KvClient, KvError } from "../../../shared/client/client.ts";
 import { soon } from "../../support/polling.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { HAS_PACKAGES, load } from "../packages.ts";
+import { startSmallCluster } from "../small-cluster.ts";
 
 const [OLDER, CURRENT] = ["fastify-session-11.1", "@fastify/session"];
 
@@ -24,7 +25,7 @@ let kv: KvClient;
 const slow: (() => void)[] = [];
 
 beforeAll(async () => {
-  cluster = await startCluster();
+  cluster = await startSmallCluster();
   kv = await cluster.connect(PATIENT);
 });
 afterAll(() => cluster.close());

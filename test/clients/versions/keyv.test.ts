@@ -1,10 +1,11 @@
 // What Keyv 5 and 6 do differently with our store: keys, multi-key calls, and errors.
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
+import type { TestCluster } from "../../../coordinator/testing/cluster.ts";
 import { KeyvStore } from "../../../shared/client/adapters/keyv.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { HAS_PACKAGES, load } from "../packages.ts";
+import { startSmallCluster } from "../small-cluster.ts";
 
 interface Keyv {
   get(key: string): Promise<unknown>;
@@ -21,7 +22,7 @@ let cluster: TestCluster;
 let kv: KvClient;
 
 beforeAll(async () => {
-  cluster = await startCluster();
+  cluster = await startSmallCluster();
   kv = await cluster.connect(PATIENT);
 });
 afterAll(() => cluster.close());
