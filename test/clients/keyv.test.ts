@@ -3,6 +3,7 @@ import * as vitest from "vitest";
 import { KeyvStore } from "../../shared/client/adapters/keyv.ts";
 import { HAS_PACKAGES, load } from "./packages.ts";
 import { type RedisPort, startPort } from "./port.ts";
+import { stopClock } from "./stopped-clock.ts";
 
 interface Client {
   connect(): Promise<Client>;
@@ -25,6 +26,9 @@ if (HAS_PACKAGES) {
     client = await createClient({ url: port.url }).connect();
     client.setMaxListeners(0); // each store listens for errors
   });
+  // These wait for keys to expire. The others read a key before its TTL of a second has passed.
+  const WAITING = /undefined when expires|expired values/;
+  vitest.beforeEach(({ task }) => (WAITING.test(task.name) ? undefined : stopClock()[Symbol.dispose]));
   vitest.afterAll(async () => {
     await client.close();
     await port[Symbol.asyncDispose]();

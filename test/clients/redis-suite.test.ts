@@ -1,11 +1,16 @@
 // Runs Redis's own tests on our Redis port. Those in redis-suite.txt must pass, and the list may
-// only grow.
+// only grow. Keys expire in virtual time, which the pauses of the tests advance.
 import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { type AddressInfo, createServer, type Server } from "node:net";
+import path from "node:path";
+import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
 import { expect, test } from "vitest";
 import { REDIS_SOURCE } from "./packages.ts";
 import { type RedisPort, startPort } from "./port.ts";
+import { stopClock } from "./stopped-clock.ts";
 
 const UNITS = [
   "protocol",
@@ -41,17 +46,21 @@ const FLAGS = ["--durable", "--ignore-encoding", "--ignore-digest", "--no-latenc
 
 test.skipIf(REDIS_SOURCE === undefined)(
   "the listed tests of Redis pass (test/clients/install installs them)",
-  { retry: 1 }, // some of them measure time
   async () => {
     const listed = readFileSync(new URL("redis-suite.txt", import.meta.url), "utf8")
       .trim()
       .split("\n");
     await using port = await startPort({ devCommands: true });
+    using clock = stopClock();
+    await using clockServer = createServer((socket) => {
+      createInterface({ input: socket }).on("line", (ms) => socket.write(`${clock.advance(Number(ms))}\n`));
+    });
+    await once(clockServer.listen(0, "127.0.0.1"), "listening");
     const units = UNITS.flatMap((unit) => ["--single", `unit/${unit}`]);
     const skipped = SKIPPED.flatMap((name) => ["--skiptest", name]);
     const passed = new Set([
-      ...(await passedIn(port, [...units, ...skipped])),
-      ...(await passedIn(port, ["--single", "unit/other", "--only", OUT_OF_RANGE])),
+      ...(await passedIn(port, clockServer, [...units, ...skipped])),
+      ...(await passedIn(port, clockServer, ["--single", "unit/other", "--only", OUT_OF_RANGE])),
     ]);
     const others = [...passed].filter((name) => !listed.includes(name));
     if (others.length > 0)
@@ -61,10 +70,11 @@ test.skipIf(REDIS_SOURCE === undefined)(
 );
 
 /** Runs some of the tests. Returns the names of those that passed. */
-async function passedIn({ port }: RedisPort, options: readonly string[]): Promise<string[]> {
+async function passedIn({ port }: RedisPort, clock: Server, options: readonly string[]): Promise<string[]> {
   const where = ["--host", "127.0.0.1", "--port", String(port)];
-  const suite = spawn("tclsh", ["tests/test_helper.tcl", ...where, ...FLAGS, ...options], {
+  const suite = spawn("tclsh", [path.join(import.meta.dirname, "redis-suite.tcl"), ...where, ...FLAGS, ...options], {
     cwd: REDIS_SOURCE,
+    env: { ...process.env, CLOCK_PORT: String((clock.address() as AddressInfo).port) },
     stdio: ["ignore", "pipe", "ignore"],
   });
   const output = await text(suite.stdout);
