@@ -1,5 +1,5 @@
-// A project that has installed the packed package, for the tests of watchers and bundlers. They
-// follow links, so the package and its dependencies are real copies.
+// A project that has installed the files of the package, for the tests of watchers and bundlers.
+// They follow symbolic links, so the package and its dependencies are real copies.
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import fs from "node:fs";
@@ -40,26 +40,40 @@ export function useProject(): void {
   afterAll(() => fs.rmSync(project, { recursive: true, force: true }));
 }
 
-/** Packs a copy, because another test rebuilds dist/client/. */
+/** Compiles its own dist/client/, because another test rebuilds that. */
 async function installPackage(): Promise<void> {
-  const clone = path.join(project, "clone");
+  const installed = path.join(project, "node_modules/holdfast");
   const built = (manifestOf(ROOT).files ?? []).filter((name) => !/[!*]|^dist\/client/.test(name));
   for (const name of ["package.json", "LICENSE", ...built])
-    fs.cpSync(path.join(ROOT, name), path.join(clone, name), { recursive: true });
+    fs.cpSync(path.join(ROOT, name), path.join(installed, name), { recursive: true, filter: isNeeded });
   const { buildClientPackage } = (await import(path.join(ROOT, "test/support/client-package.mjs"))) as {
     readonly buildClientPackage: Build;
   };
-  await buildClientPackage(clone, async (args) => {
-    const moved = args.map((arg) => (arg.startsWith("dist/") ? path.join(clone, arg) : arg));
-    await run(path.join(ROOT, "node_modules/.bin/tsc"), moved, ROOT);
+  await buildClientPackage(installed, async (args) => {
+    const moved = args.map((arg) => (arg.startsWith("dist/") ? path.join(installed, arg) : arg));
+    if (args.includes("commonjs")) await run(path.join(ROOT, "node_modules/.bin/tsc"), moved, ROOT);
     return true;
   });
-  const packed = (await run("npm", ["pack", "--silent", "--ignore-scripts"], clone)).trim();
-  const installed = path.join(project, "node_modules/holdfast");
-  fs.mkdirSync(installed, { recursive: true });
-  await run("tar", ["-xzf", packed, "-C", installed, "--strip-components=1"], clone);
-  fs.rmSync(clone, { recursive: true });
   copyPackages(Object.keys(manifestOf(ROOT).dependencies ?? {}), path.join(ROOT, "node_modules"), project);
+}
+
+function isNeeded(file: string): boolean {
+  return !/(?:\.d\.ts|\.md)$|(?<!\/dist\/bundle\/.*)\.map$/.test(file);
+}
+
+/** Uses hard links where it can: Next.js has 300 MB. */
+function copyFolder(source: string, target: string): void {
+  fs.mkdirSync(target, { recursive: true });
+  for (const entry of fs.readdirSync(source, { withFileTypes: true })) {
+    const [from, to] = [path.join(source, entry.name), path.join(target, entry.name)];
+    if (entry.isDirectory()) copyFolder(from, to);
+    else if (isNeeded(from))
+      try {
+        fs.linkSync(from, to);
+      } catch {
+        fs.copyFileSync(from, to); // another file system, or another owner
+      }
+  }
 }
 
 /** Copies packages with their dependencies from a `node_modules` into that of a folder. */
@@ -69,7 +83,7 @@ export function copyPackages(names: readonly string[], from: string, folder: str
     if (fs.existsSync(nested)) return addDependencies(nested);
     const [source, target] = [path.join(from, name), path.join(folder, "node_modules", name)];
     if (!fs.existsSync(source) || fs.existsSync(target)) return;
-    fs.cpSync(source, target, { recursive: true, filter: (file) => !/\.(?:map|d\.ts|md)$/.test(file) });
+    copyFolder(source, target);
     addDependencies(source);
   };
   const addDependencies = (source: string): void => {

@@ -1,4 +1,5 @@
-// `open` under nodemon, and in the bundles of esbuild and Rolldown.
+// `open` under nodemon, shared with the other processes of a project, and in the bundles of esbuild
+// and Rolldown.
 import fs from "node:fs";
 import path from "node:path";
 import { describe, expect, test } from "vitest";
@@ -67,6 +68,39 @@ describe.skipIf(!HAS_PACKAGES)("the shop under nodemon", () => {
     expect(causesOf(nodemon)).toEqual(["shop.mjs"]);
   });
 });
+
+const OPEN = `import { open } from "holdfast/embedded";
+const kv = await open("./data", { shared: true, timeoutMs: 60_000 });`;
+const WORKERS = `import cluster from "node:cluster";
+if (cluster.isPrimary) for (const _ of [1, 2]) cluster.fork();
+else await import("./shop.mjs");`;
+const TEST_FILE = `${OPEN}
+import { test } from "node:test";
+test("takes a tea", () => kv.increment("stock:tea", -1));`;
+
+test.skipIf(!HAS_PACKAGES)(
+  "a shared shop runs under node:cluster, beside a seed script and parallel test files",
+  async () => {
+    const ports = await shopPorts();
+    const folder = folderWith({
+      "shop.mjs": shopSource(ports).replace('{"timeoutMs"', '{"shared":true,"timeoutMs"'),
+      "workers.mjs": WORKERS,
+      "seed.mjs": `${OPEN} await kv.put("stock:tea", "10");`,
+      "one.test.mjs": TEST_FILE,
+      "two.test.mjs": TEST_FILE,
+    });
+    const shop = startServer(["workers.mjs"], folder);
+    await expect.poll(() => shop.printed).toBe("listening\nlistening\n");
+    await node(["seed.mjs"], folder);
+    await Promise.all([
+      node(["--test", "--test-concurrency=2", "one.test.mjs", "two.test.mjs"], folder),
+      ...["ann", "bob", "eve"].map((user) => buy(shop, ports, user)),
+    ]);
+    expect(await node([path.join(project, "node_modules/holdfast/runtime"), "get", "stock:tea"], folder)).toBe(
+      "stock:tea -> 5\n",
+    );
+  },
+);
 
 interface Bundling {
   readonly bundler: "esbuild" | "rolldown";
