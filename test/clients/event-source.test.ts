@@ -72,7 +72,11 @@ class Proxy {
       const events = text.match(/[^]*?\n\n/g) ?? [];
       const last = events.findIndex((event) => until.test(event));
       if (last < 0) continue;
-      response.writeHead(200, { "content-type": "text/event-stream" }).end(events.slice(0, last + 1).join(""));
+      const passed = events
+        .slice(0, last + 1)
+        .join("")
+        .replaceAll(/^retry: \d+$/gm, "retry: 1"); // no pause
+      response.writeHead(200, { "content-type": "text/event-stream" }).end(passed);
       return lastId;
     }
     throw new Error(`the response has ended early: ${text}`);
