@@ -9,12 +9,12 @@ import { until } from "../support/polling.ts";
 import { type ClusterProcess } from "../support/processes/cluster-process.ts";
 
 const PROGRAM = new URL("bullmq-process.mjs", import.meta.url);
-const TODAY = new URL("../../dist/", import.meta.url).href;
+const TODAY = new URL("../../dist/bundle/", import.meta.url).href;
 export const PATIENCE_MS = 240_000;
 
 export interface Plan {
   readonly role: "producer" | "worker" | "listener";
-  /** The URL of a `dist/` folder. Default: today's. */
+  /** The URL of a `dist/` folder. Default: today's bundle. */
   readonly build?: string;
   /** How far its clock is ahead */
   readonly skewMs?: number;
@@ -78,7 +78,7 @@ export class Fleet {
     const name = `${plan.role}${this.#members.length}`;
     const shared = { addresses: this.#cluster.addresses, log: this.#log, distantMs: this.#distantMs };
     const whole = { build: TODAY, stalledInterval: 500, name, ...shared, ...plan };
-    const member = { name, child: fork(PROGRAM, [JSON.stringify(whole)], { execArgv: [] }) };
+    const member = { name, child: fork(PROGRAM, [JSON.stringify(whole)], { execArgv: [], env: {} }) };
     this.#members.push(member);
     return member;
   }

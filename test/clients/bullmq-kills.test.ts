@@ -160,7 +160,7 @@ const MIXED = [
 test.skipIf(!hasReleases()).each(MIXED)("$commit and today share a queue on $servers servers", async (mixed) => {
   const release = buildRelease(mixed.commit);
   const build = pathToFileURL(`${release}/dist/`).href;
-  const { fleet } = await startAll({ build: mixed.servers === "its" ? release : undefined });
+  const { fleet } = await startAll({ nodes: 1, build: mixed.servers === "its" ? release : undefined });
   await fleet.ended(fleet.start({ role: "producer", adds: KINDS, build }));
   // Each kind of worker dies with jobs, which the other kind or its own may recover.
   await fleet.ended(

@@ -1,8 +1,11 @@
 // A producer, worker or listener for bullmq-kills.test.ts. Its argument is a `Plan` as JSON
 // (bullmq-fleet.ts). It appends what it does to a log, one line of JSON each, before it goes on.
 import { openSync, writeSync } from "node:fs";
+import { createRequire } from "node:module";
 import { setTimeout as sleep } from "node:timers/promises";
-import { withBackend } from "bullmq";
+
+// `import` would take twice as long, because it scans every file for its exports.
+const { withBackend } = createRequire(import.meta.url)("bullmq");
 
 const plan = JSON.parse(process.argv[2]);
 const file = openSync(plan.log, "a");

@@ -5,11 +5,14 @@
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import fs from "node:fs";
+import { createRequire } from "node:module";
 import { setImmediate as nextIteration, setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
-import { Queue, Worker } from "bullmq";
 import { bullmqBackend } from "holdfast/bullmq";
 import { open } from "holdfast/embedded";
+
+// `import` would take twice as long, because it scans every file for its exports.
+const { Queue, Worker } = createRequire(import.meta.url)("bullmq");
 
 const PATIENT = { timeoutMs: 60_000 };
 const THREADS = 4;

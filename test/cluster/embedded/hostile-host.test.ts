@@ -42,11 +42,13 @@ const session = fc.record({
 });
 
 const working = (...rows: Act[][]): Session[] => [{ whileOpening: [], whileWorking: rows, whileClosing: [] }];
-/** Each outlasts a timeout that a server has. */
+/** Each outlasts a timeout that a server has. They run concurrently, so each has one long stall. */
 const EXAMPLES: Session[][] = [
   working([["slowThreads", 1]], [["longIterations", 1_100]]),
-  working([["slowThreads", 1]], [["fillThreads", 13_000]], [["block", 15_000]]),
-  [{ whileOpening: [["fillThreads", 12_000]], whileWorking: [], whileClosing: [["fillThreads", 12_000]] }],
+  working([["slowThreads", 1]], [["fillThreads", 13_000]]),
+  working([["slowThreads", 1]], [["block", 15_000]]),
+  [{ whileOpening: [["fillThreads", 12_000]], whileWorking: [], whileClosing: [] }],
+  [{ whileOpening: [], whileWorking: [], whileClosing: [["fillThreads", 12_000]] }],
 ];
 
 async function expectNoFailure(program: readonly Session[], index: number): Promise<void> {

@@ -2,10 +2,13 @@
 // and prints a line of JSON before and after each write, and when it takes a job. SIGTERM closes its
 // client, and after SIGINT it ends by itself.
 import { writeSync } from "node:fs";
+import { createRequire } from "node:module";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Queue, setDefaultBackendFactory, Worker } from "bullmq";
 import { addJob, bullmqBackend } from "holdfast/bullmq";
 import { open } from "holdfast/embedded";
+
+// `import` would take twice as long, because it scans every file for its exports.
+const { Queue, setDefaultBackendFactory, Worker } = createRequire(import.meta.url)("bullmq");
 
 const kv = await open(process.argv[2], { shared: true, timeoutMs: 60_000 });
 setDefaultBackendFactory(bullmqBackend(kv));
