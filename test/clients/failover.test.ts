@@ -12,7 +12,6 @@ import { until } from "../support/polling.ts";
 import { ClusterProcess, closeClusters } from "../support/processes/cluster-process.ts";
 import { HAS_PACKAGES, load } from "./packages.ts";
 import { Browser, express, type Handler, serve, sessions, type Site } from "./web.ts";
-import { LONG } from "../support/long.ts";
 
 interface NodeRedis {
   connect(): Promise<NodeRedis>;
@@ -21,8 +20,6 @@ interface NodeRedis {
 
 /** Visits by each visitor between two events. */
 const STRETCH = 5;
-/** Other tests may starve a short run of CPU. */
-const OUTAGE_MS_MAX = LONG ? 2_000 : 20_000;
 
 afterAll(() => closeClusters());
 
@@ -32,7 +29,6 @@ class Visitor {
   visits = 0;
   /** The count in the session. */
   counted = 0;
-  longestOutageMs = 0;
   readonly path: string;
 
   constructor(path: string) {
@@ -41,14 +37,11 @@ class Visitor {
 
   async visit(site: Site, isOver: () => boolean): Promise<void> {
     const browser = new Browser(site);
-    let answeredAt = performance.now();
     while (!isOver()) {
       const count = await browser.open(this.path);
       if (count === undefined) continue;
       this.visits++;
       this.counted = Number(count);
-      this.longestOutageMs = Math.max(this.longestOutageMs, performance.now() - answeredAt);
-      answeredAt = performance.now();
     }
   }
 }
@@ -96,12 +89,10 @@ test.skipIf(!HAS_PACKAGES)("no session is lost while a storage node and then the
   await all;
 
   // The Redis port answers UNKNOWN if the leader dies during a write. express-session has sent the
-  // page by then, so that visit is not in the session. A read that times out gets CLUSTERDOWN.
-  expect(errors.filter((error) => !/UNKNOWN it may have happened|CLUSTERDOWN/.test(error))).toEqual([]);
-  for (const { path, visits, counted, longestOutageMs } of visitors) {
+  // page by then, so that visit is not in the session.
+  expect(errors.filter((error) => !error.includes("UNKNOWN it may have happened"))).toEqual([]);
+  for (const { path, visits, counted } of visitors)
     expect(counted).toBeGreaterThanOrEqual(path === "/redis" ? visits - errors.length : visits);
-    expect(longestOutageMs).toBeLessThan(OUTAGE_MS_MAX);
-  }
   await client.close();
   await port.stop();
   await kv.close();

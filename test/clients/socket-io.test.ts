@@ -28,8 +28,6 @@ interface Browser {
   disconnect(): void;
 }
 
-const ROUNDS_MAX = 10;
-
 const ignore = (): void => {};
 
 const CLIENTS = {
@@ -95,21 +93,13 @@ test.skipIf(!HAS_PACKAGES)("Socket.IO delivers every broadcast in order, also af
     await expect.poll(probe).toBe(true);
   }
 
-  /** An overloaded machine can cause a failover of its own. Then it starts again. */
-  async function deliversAll(phase: string): Promise<void> {
+  async function deliversAll(event: string): Promise<void> {
     const numbers = Array.from({ length: 1_000 }, (_, index) => index);
-    const reconnects = (): number => first.reconnects() + second.reconnects();
-    for (let round = 0; round < ROUNDS_MAX; round++) {
-      const [before, event] = [reconnects(), `${phase} ${round}`];
-      await connected(`ready ${event}`);
-      for (const number of numbers) for (const { io, name } of sites) io.emit(`${event} ${name}`, number);
-      await expect.poll(() => reconnects() > before || ofOther(event).every((each) => each.at(-1) === 999)).toBe(true);
-      if (reconnects() > before) continue;
-      expect(ofOther(event)).toEqual([numbers, numbers]);
-      await expect.poll(async () => (await first.io.fetchSockets()).length).toBe(2);
-      return;
-    }
-    throw new Error("the subscribers keep getting disconnected");
+    await connected(`ready ${event}`);
+    for (const number of numbers) for (const { io, name } of sites) io.emit(`${event} ${name}`, number);
+    await expect.poll(() => ofOther(event).map((each) => each.at(-1))).toEqual([999, 999]);
+    expect(ofOther(event)).toEqual([numbers, numbers]);
+    await expect.poll(async () => (await first.io.fetchSockets()).length).toBe(2);
   }
 
   await deliversAll("before");

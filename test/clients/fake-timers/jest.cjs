@@ -24,7 +24,7 @@ test("errors, values and advanceClock cross the border of the sandbox", async ()
   jest.useRealTimers();
   await expect(startCluster({ nodes: 0 })).rejects.toBeInstanceOf(KvError);
   await expect(open(__dirname)).rejects.toThrow("has other files");
-  const cluster = await startCluster();
+  const cluster = await startCluster({ nodes: 1, electionTimeoutMs: 60_000 });
   try {
     expect(cluster).toBeInstanceOf(TestCluster);
     const kv = await cluster.connect();

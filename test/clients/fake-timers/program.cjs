@@ -127,7 +127,7 @@ exports.runPrograms = async (library, fakes, isInstalled) => {
 
 async function startStores({ open, startCluster }) {
   const directory = mkdtempSync(path.join(__dirname, "data-"));
-  const cluster = await startCluster();
+  const cluster = await startCluster({ electionTimeoutMs: 60_000 });
   const clients = { cluster: cluster.connect(OPTIONS), embedded: open(directory, OPTIONS) };
   for (const client of Object.values(clients)) await (await client).put("canary", "", { ttlMs: HOUR_MS });
   const restarts = {

@@ -16,7 +16,7 @@ import { startCluster } from "holdfast/testing";
 import { Keyv } from "keyv5"; // the libraries on top of Keyv need that one
 
 const TIMEOUT_MS = 60_000;
-const cluster = await startCluster();
+const cluster = await startCluster({ electionTimeoutMs: 60_000 });
 const kv = await cluster.connect({ timeoutMs: TIMEOUT_MS });
 after(() => cluster.close());
 setDefaultBackendFactory(bullmqBackend(kv));

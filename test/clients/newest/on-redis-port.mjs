@@ -13,7 +13,7 @@ import { NO_SECURITY } from "./node_modules/holdfast/dist/shared/net/security.js
 
 const HOUR_MS = 3_600_000;
 const host = "127.0.0.1";
-const cluster = await startCluster();
+const cluster = await startCluster({ electionTimeoutMs: 60_000 });
 const kv = await cluster.connect({ timeoutMs: 60_000 });
 const server = await RedisServer.start({ host, port: 0, kv, security: NO_SECURITY, log: () => {} });
 const port = Number(server.address.split(":")[1]);

@@ -48,7 +48,7 @@ test("a test cluster works with the globals of another realm, and with intercept
        return realConnect.apply(this, args);
      };
      const { startCluster } = await import("holdfast/testing");
-     const cluster = await startCluster();
+     const cluster = await startCluster({ electionTimeoutMs: 60_000 });
      const kv = await cluster.connect({ timeoutMs: 60_000 });
      for (const size of [3, 300_000]) {
        const value = Buffer.alloc(size, 200);

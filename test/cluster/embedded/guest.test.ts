@@ -55,15 +55,19 @@ test("it changes nothing in its process, which ends by itself after the last ope
 
 test("a process ends as soon as its last watch has", async () => {
   const output = await runApplication(
-    `const kv = await open();
+    `import timers from "node:timers";
+     // A periodic check closes an unused link after 10 s. Without it, such a link would stay for ever.
+     const { setInterval: start } = timers;
+     timers.setInterval = (run, ms) => start(run, ms < 500 ? ms : 3_600_000);
+     const kv = await open();
      await kv.put("a", "1");
      await new Promise((resolve) => setTimeout(resolve, 10));
      for await (const _ of kv.watch()) break;
      (await kv.live()).close();
-     const endedAt = performance.now();
-     process.on("exit", () => console.log(performance.now() - endedAt));`,
+     process.on("exit", () => console.log("ended"));`,
+    ["timeout", "60"],
   );
-  expect(Number(output)).toBeLessThan(9_000); // an unused link is closed after 10 s
+  expect(output).toBe("ended");
 });
 
 test("a watch keeps its process alive, another process is refused, and a killed one blocks nothing", async () => {

@@ -13,13 +13,11 @@ import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
 
 useOwnFolders();
 
-/** Repeats it: on a busy machine, a command can miss its deadline. @returns its output */
-function holdfast(...args: string[]): Promise<string> {
-  return soon(async () => {
-    const { code, stdout, stderr } = await startProgram("runtime", args, folder).ended;
-    expect(code, stderr).toBe(0);
-    return stdout;
-  });
+/** @returns its output */
+async function holdfast(...args: string[]): Promise<string> {
+  const { code, stdout, stderr } = await startProgram("runtime", args, folder).ended;
+  expect(code, stderr).toBe(0);
+  return stdout;
 }
 
 test("the shell's commands work on a store, and show nothing that only a cluster has", async () => {
@@ -30,18 +28,13 @@ test("the shell's commands work on a store, and show nothing that only a cluster
     return await startProgram("runtime", ["shell"], folder, ["sh", "-c", 'exec "$0" "$@" < script']).ended;
   };
   const views = ["show", "stats", "status", "status A", "nodes", "ring", "where a", "clients", "switch", "ops"];
-  const stdout = await soon(async () => {
-    const output = await run(["stream add chat hello", "stream read chat --no-wait", ...views]);
-    expect(output.stdout + output.stderr).not.toContain("Error");
-    return output.stdout;
-  });
+  const { stdout, stderr } = await run(["stream add chat hello", "stream read chat --no-wait", ...views]);
+  expect(stdout + stderr).not.toContain("Error");
   expect(stdout).toMatch(/^\d+ "hello"$/m);
   expect(stdout).toMatch(/^Store +open in an application .*\nCopies +1 of each key; every slot has them$/m);
   expect(stdout).not.toMatch(/embedded\.invalid|standby|under-replicated|wanted|█/i);
-  await soon(async () => {
-    const { stderr } = await run(["setreplica 2", "removenode A", "switch A"]);
-    expect(stderr.match(/^Error: an embedded store has one/gm)).toHaveLength(3);
-  });
+  const refused = await run(["setreplica 2", "removenode A", "switch A"]);
+  expect(refused.stderr.match(/^Error: an embedded store has one/gm)).toHaveLength(3);
 });
 
 longTest("export reads the keys of a running application", async () => {

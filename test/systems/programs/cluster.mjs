@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { startCluster } from "holdfast/testing";
 import { command, PATIENT, report } from "./holdfast.mjs";
 
-const cluster = await startCluster({ nodes: 2 });
+const cluster = await startCluster({ nodes: 2, electionTimeoutMs: PATIENT.timeoutMs });
 const kv = await cluster.connect(PATIENT);
 await kv.put("apple", "1");
 

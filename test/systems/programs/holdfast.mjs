@@ -6,8 +6,6 @@ import { createServer } from "node:net";
 import path from "node:path";
 
 export const PATIENT = { timeoutMs: 60_000 };
-const UNAVAILABLE = 3;
-const ATTEMPTS_MAX = 10;
 const PACKAGE = path.dirname(createRequire(import.meta.url).resolve("holdfast/package.json"));
 
 /** Runs a script with Node.js. Resolves with its status and all of its output. */
@@ -20,15 +18,9 @@ export async function node(args, { input = "", ...options } = {}) {
   return { status, output: output.trim() };
 }
 
-/**
- * On a slow machine, the shell may give up before the cluster answers. Then this tries again.
- * @param {"runtime" | "node_server"} program
- */
-export async function command(program, args, options) {
-  for (let attempt = 1; ; attempt++) {
-    const result = await node([path.join(PACKAGE, program), ...args], options);
-    if (result.status !== UNAVAILABLE || attempt === ATTEMPTS_MAX) return result;
-  }
+/** @param {"runtime" | "node_server"} program */
+export function command(program, args, options) {
+  return node([path.join(PACKAGE, program), ...args], options);
 }
 
 /** A port of this process, on which nothing answers. */

@@ -15,6 +15,8 @@ const COMMANDS = [
 ];
 const cwd = "servers";
 mkdirSync(cwd);
-const results = [await command("node_server", [port], { cwd })];
-for (const words of COMMANDS) results.push(await command("runtime", words, { cwd }));
+const results = await Promise.all([
+  command("node_server", [port], { cwd }),
+  ...COMMANDS.map((words) => command("runtime", words, { cwd })),
+]);
 report({ results, left: readdirSync(cwd) });
