@@ -244,6 +244,7 @@ async function causeFaults(cluster: ClusterProcess, load: Load, options: ChaosOp
     const target = await fault.cause(targets);
     await cluster.healthy();
     await cluster.standbys(COORDINATORS - 1);
+    await load.progress(LOAD.clients * LOAD.callers * 2); // clients are served again
     done++;
     const gapMs = load.gapMs();
     if (fault.failover) failoverMs.push(gapMs);

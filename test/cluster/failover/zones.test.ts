@@ -1,20 +1,23 @@
 // Whole zones are killed with SIGKILL under load: their storage nodes, and the coordinator there.
-import { afterEach, expect } from "vitest";
+import { afterEach, expect, test } from "vitest";
 import { PATIENT } from "../../support/patient.ts";
 import { until } from "../../support/polling.ts";
 import { closeEverything, expectKept, loadOn } from "../../support/processes/cluster-checks.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
-import { longTest } from "../../support/long.ts";
+import { LONG } from "../../support/long.ts";
 
 /** Acknowledged operations between two events. */
 const STRETCH = 300;
 const ZONES = ["eu-1a", "eu-1b", "eu-1c"];
+/** In either case, the first zone has two nodes and the leader. */
+const NODES = LONG ? 6 : 4;
+const KILLED = LONG ? ZONES : ZONES.slice(0, 1);
 const COORDINATORS: Readonly<Record<string, string>> = { "eu-1a": "first", "eu-1b": "second" };
 
 afterEach(() => closeEverything());
 
-longTest("M8: six nodes in three zones serve everything while each zone is killed and restarted in turn", async () => {
-  const cluster = await ClusterProcess.start({ nodes: 6, coordinators: 2, zones: ZONES });
+test("M8: nodes in three zones serve everything while a zone is killed and restarted", async () => {
+  const cluster = await ClusterProcess.start({ nodes: NODES, coordinators: 2, zones: ZONES });
   await until("copies in different zones", async () => {
     const { zones = [], operations } = await cluster.call({ op: "status" });
     const isSpread = zones.length === ZONES.length && zones.every(({ slotsStopped }) => slotsStopped === 0);
@@ -22,7 +25,7 @@ longTest("M8: six nodes in three zones serve everything while each zone is kille
   });
   const load = await loadOn(cluster, PATIENT);
   const gaps: string[] = [];
-  for (const zone of ZONES) {
+  for (const zone of KILLED) {
     await load.progress(STRETCH);
     load.gapMs();
     const ids = cluster.nodeIds.filter((id) => cluster.zoneOf(id) === zone);
