@@ -16,7 +16,7 @@ import { formatAddress, parseAddress } from "../../shared/model/address.ts";
 import { answersIn } from "../../shared/protocol/compact.ts";
 import { PROTOCOL_VERSIONS } from "../../shared/protocol/version.ts";
 import { NodeServer } from "../../storage-node/server.ts";
-import { PATIENT } from "../support/patient.ts";
+import { ELECTION_TIMEOUT_MS, PATIENT } from "../support/patient.ts";
 import { soon } from "../support/polling.ts";
 
 export const ADMIN = "admin-token-0123456789abcdef";
@@ -70,6 +70,7 @@ export class TeamCluster {
       ...this.#options,
       clusterFile: path.join(this.#folder, "cluster.json"),
       join: [],
+      electionTimeoutMs: ELECTION_TIMEOUT_MS,
       valueBytesMax: VALUE_BYTES_MAX_DEFAULT,
       role: () => {},
       notice: () => {},

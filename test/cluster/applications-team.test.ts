@@ -14,7 +14,7 @@ import { OPERATION_NAMES } from "../../shared/protocol/operations.ts";
 import { HAS_PACKAGES, load } from "../clients/packages.ts";
 import { Authority, materialOf } from "../support/certificates.ts";
 import { LONG, longTest } from "../support/long.ts";
-import { PATIENT } from "../support/patient.ts";
+import { PATIENT, PATIENT_FLAGS } from "../support/patient.ts";
 import { until } from "../support/polling.ts";
 import { freePort } from "../support/ports.ts";
 import { buildProgram, killNodes, type NodeProcess, startProgram } from "../support/processes/node-process.ts";
@@ -89,13 +89,13 @@ if (LONG) {
     fs.writeFileSync(path.join(folder, "token"), ADMIN, { mode: 0o600 });
     flags = ["--token-file", "token", "--tls-ca", files.ca, "--tls-cert", files.cert, "--tls-key", files.key];
     [httpPort, redisPort] = [await freePort(), await freePort()];
-    leader = await start("runtime", "serve", "--port", await freePort(), "--http", httpPort);
+    leader = await start("runtime", "serve", ...PATIENT_FLAGS, "--port", await freePort(), "--http", httpPort);
     for (const id of NODES) {
       addresses.push(await start("node_server", await freePort(), "--data-dir", id, "--id", id));
       await runtime("addnode", id, addresses.at(-1) ?? "");
     }
     const standby = ["--port", await freePort(), "--no-http", "--cluster-file", "second.json", "--join", leader];
-    addresses.push(leader, await start("runtime", "serve", ...standby));
+    addresses.push(leader, await start("runtime", "serve", ...PATIENT_FLAGS, ...standby));
     await start("runtime", "redis", "--port", redisPort, "--connect", leader);
     for (const app of ["shop", "blog", "cache"] as const) tokens[app] = await runtime("app", "add", app);
   });

@@ -11,7 +11,7 @@ import type { TlsMaterial } from "../../shared/net/sockets.ts";
 import type { StatusAnswer } from "../../shared/protocol/client-messages.ts";
 import { DAY_MS, materialFor, MountedSecret, sign } from "../support/dated-certificates.ts";
 import { longTest } from "../support/long.ts";
-import { PATIENT } from "../support/patient.ts";
+import { PATIENT, PATIENT_FLAGS } from "../support/patient.ts";
 import { freePort } from "../support/ports.ts";
 import { killProcess, startProgram } from "../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
@@ -35,9 +35,11 @@ async function statusOf(port: number) {
 }
 
 /** A leader and a node, with the same files. */
+const SERVE = ["serve", ...PATIENT_FLAGS].join(" ");
+
 async function startCluster(secret: MountedSecret, name = "main") {
   const [leader, node] = [await freePorts(), await freePorts()];
-  const serve = `serve --port ${leader.port} --http ${leader.http} --health ${leader.health} --cluster-file ${name}.json`;
+  const serve = `${SERVE} --port ${leader.port} --http ${leader.http} --health ${leader.health} --cluster-file ${name}.json`;
   const store = `${node.port} --http ${node.http} --health ${node.health} --id A --data-dir ${name} --join ${leader.port}`;
   const [leading, storing] = await Promise.all([start("runtime", serve, secret), start("node_server", store, secret)]);
   await expect.poll(() => Promise.all([leader.health, node.health].map(statusOf))).toEqual([200, 200]);
@@ -75,7 +77,7 @@ test("every port gets the certificate of a new CA without a restart, after warni
   const { leader, node, leading, storing, restartNode } = await startCluster(secret);
   const [standby, redis] = [await freePorts(), await freePorts()];
   const others = await Promise.all([
-    start("runtime", `serve --port ${standby.port} --http ${standby.http} --join ${node.port}`, secret),
+    start("runtime", `${SERVE} --port ${standby.port} --http ${standby.http} --join ${node.port}`, secret),
     start("runtime", `redis --port ${redis.port} --http ${redis.http} --connect ${leader.port}`, secret),
     start("runtime", `follow backup --connect ${leader.port}`, secret),
   ]);
@@ -176,7 +178,7 @@ longTest("follow reloads the files for the other cluster, too", async () => {
   target.swap(rotated);
   for (const { said } of [follower, to.storing]) await expect.poll(said).toContain("reloaded ");
   await killProcess(to.leading, "SIGTERM");
-  await start("runtime", `serve --port ${to.leader.port} --http ${to.leader.http} --cluster-file copy.json`, target);
+  await start("runtime", `${SERVE} --port ${to.leader.port} --http ${to.leader.http} --cluster-file copy.json`, target);
   const kv = await connect(`127.0.0.1:${from.leader.port}`, { ...PATIENT, tls: ours });
   onTestFinished(() => kv.close());
   await kv.put("apple", "red");

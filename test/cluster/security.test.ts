@@ -14,7 +14,8 @@ import { openSession, type Session } from "../../shared/client/connection/sessio
 import type { Credentials } from "../../shared/net/auth.ts";
 import type { TlsMaterial } from "../../shared/net/sockets.ts";
 import { Authority, type CertificateFiles } from "../support/certificates.ts";
-import { PATIENT } from "../support/patient.ts";
+import { PATIENT, PATIENT_FLAGS } from "../support/patient.ts";
+import { soon } from "../support/polling.ts";
 import { freePort } from "../support/ports.ts";
 import { hostileLine } from "../support/hostile-lines.ts";
 import { LONG } from "../support/long.ts";
@@ -33,7 +34,6 @@ const ADMIN = "admin-token-0123456789abcdef";
 const NEXT = "next-token-0123456789abcdef";
 const READER = "read-token-0123456789abcdef";
 const WRONG = "wrong-token-0123456789abcdef";
-const WAIT_MS_MAX = 60_000;
 const HOSTILE_CONNECTIONS = LONG ? 60 : 20;
 
 let folder = "";
@@ -96,19 +96,18 @@ function certificateFlags({ ca, cert, key }: CertificateFiles): string[] {
 async function serveFlags(clusterFile: string, more: readonly string[]): Promise<string[]> {
   const [port, http] = [String(await freePort()), String(await freePort())];
   const where = ["--port", port, "--http", http, "--cluster-file", clusterFile];
-  return ["serve", ...where, ...more, ...flags];
+  return ["serve", ...PATIENT_FLAGS, ...where, ...more, ...flags];
 }
 
 async function nodesUp(address: string, count: number, credentials: Credentials): Promise<void> {
-  const deadlineMs = performance.now() + WAIT_MS_MAX;
-  for (;;) {
-    const session = await openSession(address, { credentials });
-    const { nodes } = await session.call({ op: "status" }).catch(() => ({ nodes: [] }));
-    await session.close();
-    if (nodes.filter(({ state }) => state === "up").length === count) return;
-    if (performance.now() > deadlineMs) throw new Error(`${count} nodes were not up: ${processes.at(-1)?.said()}`);
-    await new Promise((resolve) => setTimeout(resolve, 20));
-  }
+  await soon(async () => {
+    await using session = await openSession(address, { ...PATIENT, credentials });
+    const { nodes } = await session.call({ op: "status" });
+    expect(
+      nodes.filter(({ state }) => state === "up"),
+      processes.at(-1)?.said(),
+    ).toHaveLength(count);
+  });
 }
 
 async function refusalAt(address: string, token: string | undefined, material = tls): Promise<string> {

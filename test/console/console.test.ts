@@ -8,7 +8,7 @@ import type { Browser, Page } from "playwright-core";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { connect } from "../../shared/client/client.ts";
-import { PATIENT } from "../support/patient.ts";
+import { PATIENT, PATIENT_FLAGS } from "../support/patient.ts";
 import { until } from "../support/polling.ts";
 import { freePort } from "../support/ports.ts";
 import {
@@ -43,7 +43,7 @@ let shared: Watched;
 async function coordinator(name: string, ...more: string[]): Promise<typeof leader> {
   const [port, http] = [String(await freePort()), String(await freePort())];
   const file = path.join(name, "cluster.json");
-  const args = ["serve", "--port", port, "--http", http, "--cluster-file", file, ...more];
+  const args = ["serve", ...PATIENT_FLAGS, "--port", port, "--http", http, "--cluster-file", file, ...more];
   const process = startProgram("runtime", args, folder);
   await process.ready;
   return { process, http: `http://127.0.0.1:${http}` };

@@ -8,7 +8,7 @@ import type { Browser, Page } from "playwright-core";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { connect } from "../../shared/client/client.ts";
-import { PATIENT } from "../support/patient.ts";
+import { PATIENT, PATIENT_FLAGS } from "../support/patient.ts";
 import { freePort } from "../support/ports.ts";
 import { accessibilityComplaints, CHROMIUM, openBrowser, openPage, overflowOf } from "../support/processes/browser.ts";
 import { buildProgram, killNodes, startNode, startProgram } from "../support/processes/node-process.ts";
@@ -30,7 +30,18 @@ let address = "";
 
 async function coordinator(name: string, ...more: string[]): Promise<string> {
   const [port, http] = [String(await freePort()), String(await freePort())];
-  const args = ["serve", "--port", port, "--http", http, "--cluster-file", `${name}/cluster.json`, ...TOKENS, ...more];
+  const args = [
+    "serve",
+    ...PATIENT_FLAGS,
+    "--port",
+    port,
+    "--http",
+    http,
+    "--cluster-file",
+    `${name}/cluster.json`,
+    ...TOKENS,
+    ...more,
+  ];
   await startProgram("runtime", args, folder).ready;
   return `http://127.0.0.1:${http}`;
 }

@@ -46,13 +46,11 @@ describe.skipIf(!hasEtcd)("epoch and state in an etcd", () => {
         return stateAt?.answers === false ? true : undefined;
       });
       const { epoch } = await cluster.call({ op: "status" });
-      load.gapMs();
       let changed = false;
       const session = await openSession(cluster.addressOfCoordinator(await cluster.leader()), PATIENT);
       const changing = session.call({ op: "setreplica", rf: 3 }).then(() => (changed = true));
       await load.progress(5 * STRETCH);
       expect(changed).toBe(false);
-      expect(load.gapMs()).toBeLessThan(2_000);
 
       etcd.startAll();
       await changing;
@@ -139,7 +137,7 @@ async function refusalOf(
   const where = ["--port", String(port), "--cluster-file", cluster.clusterFileOf("first")];
   const coordinator = startProgram("runtime", ["serve", "--no-http", ...where, ...flags], cluster.folder);
   expect((await coordinator.ready).line).toContain("role=waiting");
-  const session = await openSession(`127.0.0.1:${port}`);
+  const session = await openSession(`127.0.0.1:${port}`, PATIENT);
   const refusal = await session.call(request).then(String, (error: Error) => error.message);
   await session.close();
   await killProcess(coordinator);

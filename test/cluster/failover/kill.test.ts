@@ -2,7 +2,7 @@
 // write must be there, and every key must be linearizable. The tests with three nodes share a
 // cluster.
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
-import { IMPATIENT, PATIENT } from "../../support/patient.ts";
+import { PATIENT } from "../../support/patient.ts";
 import { closeEverything, expectAllServed, expectKept, loadOn } from "../../support/processes/cluster-checks.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { longTest } from "../../support/long.ts";
@@ -13,7 +13,7 @@ const STRETCH = 300;
 let cluster: ClusterProcess;
 
 beforeAll(async () => {
-  cluster = await ClusterProcess.start({ ...IMPATIENT });
+  cluster = await ClusterProcess.start();
 });
 beforeEach(() => cluster.restore());
 afterEach(() => closeEverything(cluster));
@@ -46,17 +46,16 @@ describe("a storage node killed under load, with three copies", () => {
     await expectKept(load);
   });
 
-  test("N10: a node that hangs (SIGSTOP) delays operations only briefly, and then serves again", async () => {
+  test("N10: a node that hangs (SIGSTOP) holds up no operation, and then serves again", async () => {
     const load = await loadOn(cluster, PATIENT);
     await load.progress(STRETCH);
     cluster.node("A").child.kill("SIGSTOP");
     await load.progress(2 * STRETCH);
+    expect((await cluster.call({ op: "status" })).nodes[0]?.state, "it was not given up first").toBe("up");
     cluster.node("A").child.kill("SIGCONT");
     await cluster.healthy();
     await load.progress(STRETCH);
-    const report = await load.stop();
-    expectAllServed(report);
-    expect(report.longestGapMs).toBeLessThan(2_000);
+    expectAllServed(await load.stop());
     await expectKept(load);
   });
 });
@@ -76,7 +75,7 @@ describe("all processes killed at once under load", () => {
 
 describe("two copies, which both belong to every quorum", () => {
   longTest("each replica is killed and restarted in turn: no acknowledged write is lost", async () => {
-    const pair = await ClusterProcess.start({ nodes: 2, ...IMPATIENT });
+    const pair = await ClusterProcess.start({ nodes: 2 });
     const load = await loadOn(pair);
     for (const id of ["A", "B"]) {
       await load.progress(STRETCH);

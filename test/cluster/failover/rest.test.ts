@@ -14,18 +14,20 @@ afterEach(() => closeClusters());
 
 /** Makes the first coordinator, which has the HTTP port, a standby. @returns the leader */
 async function otherLeader(cluster: ClusterProcess): Promise<string> {
-  await cluster.standbys(2);
   return await until("another leader", async () => {
+    await cluster.standbys(2);
     const leader = await cluster.leader();
     if (leader !== "first") return leader;
-    await cluster.call({ op: "stepdown" }).catch(() => {}); // on a busy machine, it may take another try
+    await cluster.killCoordinator("first");
+    await cluster.leader();
+    await cluster.startCoordinator("first");
     return undefined;
   });
 }
 
 test("C8: through three kills of the leader, no write is unknown, and every counter is exact", async () => {
   const http = await freePort();
-  const cluster = await ClusterProcess.start({ coordinators: 3, http, ...IMPATIENT });
+  const cluster = await ClusterProcess.start({ coordinators: 3, http });
   const ask = async (method: string, target: string) => {
     const answer = await fetch(`http://127.0.0.1:${http}${target}?timeoutMs=60000`, { method, headers: FROM_PAGE });
     return { ...((await answer.json()) as { readonly value?: string }), status: answer.status };
@@ -60,7 +62,7 @@ test("C8: through three kills of the leader, no write is unknown, and every coun
 
 test("a write and a watch leave a stalled leader", async () => {
   const http = await freePort();
-  const cluster = await ClusterProcess.start({ coordinators: 3, http, ...IMPATIENT });
+  const cluster = await ClusterProcess.start({ nodes: 1, coordinators: 3, http, ...IMPATIENT });
   const leader = await otherLeader(cluster);
   const ask = (method: string, target: string) =>
     fetch(`http://127.0.0.1:${http}${target}`, { method, headers: FROM_PAGE });

@@ -23,7 +23,7 @@ let cluster: ClusterProcess;
 let kv: KvClient;
 
 beforeAll(async () => {
-  cluster = await ClusterProcess.start({ nodes: 1, coordinators: 2, ...IMPATIENT });
+  cluster = await ClusterProcess.start({ nodes: 1, coordinators: 2 });
   kv = await connect(cluster.addresses, PATIENT);
 });
 afterEach(() => cluster.restore());
@@ -163,9 +163,9 @@ test.each(["request", "answer"] as const)("C8: each write is applied once if its
 });
 
 /** Runs `incr` twice in a script that knows only the leader, with a fault in between. */
-async function countAcross(key: string, fault: () => Promise<unknown>): Promise<Printed> {
+async function countAcross(key: string, fault: () => unknown, leader = cluster.address): Promise<Printed> {
   const [input, output] = [new PassThrough(), new TextSink()];
-  const ended = runLines([], { ...shellAt(cluster.address), input, output });
+  const ended = runLines([], { ...shellAt(leader), input, output });
   input.write(`incr ${key}\n`);
   await soon(() => expect(output.text).toBe(`${key} -> 1\n`));
   await fault();
@@ -175,11 +175,19 @@ async function countAcross(key: string, fault: () => Promise<unknown>): Promise<
 
 test.each([
   ["dies", () => cluster.killCoordinator()],
-  ["hangs", () => Promise.resolve(cluster.coordinator.child.kill("SIGSTOP"))],
   ["steps down", () => cluster.call({ op: "stepdown" })],
 ])("a script continues if the leader %s between two commands", async (name, fault) => {
   const key = name.replace(" ", "-");
   expect(await countAcross(key, fault)).toMatchObject({ status: 0, output: `${key} -> 1\n${key} -> 2\n` });
+});
+
+test("a script continues if the leader hangs between two commands", async () => {
+  const hasty = await ClusterProcess.start({ nodes: 1, coordinators: 2, ...IMPATIENT });
+  onTestFinished(() => hasty.close());
+  const leader = await hasty.leader();
+  const hang = (): boolean => hasty.coordinatorOf(leader).child.kill("SIGSTOP");
+  const printed = await countAcross("hangs", hang, hasty.addressOfCoordinator(leader));
+  expect(printed).toMatchObject({ status: 0, output: "hangs -> 1\nhangs -> 2\n" });
 });
 
 test("a command does not wait if no coordinator is left that could take over", async () => {

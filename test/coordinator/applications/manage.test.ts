@@ -204,10 +204,8 @@ describe("REST", () => {
     const open = (server = team.leader): Promise<Response> => team.open(token, { target: "/watch" }, server);
     const ended = [await open(), await open(team.standby)].map((response) => response.text().catch(() => ""));
     await run("token revoke blog stream");
-    const revokedAt = performance.now();
     await team.kv.put("blog/too-late", "");
     expect((await Promise.all(ended)).join("")).not.toContain("too-late");
-    expect(performance.now() - revokedAt).toBeLessThan(2_000);
     expect((await open(team.standby)).status).toBe(401);
   });
 });

@@ -19,7 +19,7 @@ import { formatAddress } from "../../../shared/model/address.ts";
 import { NodeServer } from "../../../storage-node/server.ts";
 import { noProcessMetrics } from "../http/rest.ts";
 import { type Printed, runWords } from "../shell/run-shell.ts";
-import { PATIENT } from "../../support/patient.ts";
+import { ELECTION_TIMEOUT_MS, PATIENT } from "../../support/patient.ts";
 import { soon } from "../../support/polling.ts";
 
 export const ADMIN = "admin-token-0123456789abcdef";
@@ -158,6 +158,7 @@ export class Team {
       ...common,
       clusterFile: path.join(this.folder, "cluster.json"),
       join: [],
+      electionTimeoutMs: ELECTION_TIMEOUT_MS,
       role: () => {},
       notice: (_about, text) => log(text),
       audit: log,

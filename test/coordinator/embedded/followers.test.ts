@@ -1,11 +1,12 @@
 // What `close` waits for when a follower backs the store up.
 import { randomUUID } from "node:crypto";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { Follower, type Sink } from "../../../coordinator/backup/follower.ts";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { LeaderFinder } from "../../../shared/client/connection/leader-finder.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import { FOLLOWERS_WAIT_MS } from "../../../shared/limits.ts";
+import { timeSource } from "../../../shared/process/time-source.ts";
 import type { FollowerStatus } from "../../../shared/protocol/client-messages.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { soon } from "../../support/polling.ts";
@@ -13,6 +14,8 @@ import { freePort } from "../../support/ports.ts";
 import { data, opened, useDataDirectories } from "./folders.ts";
 
 useDataDirectories();
+
+const HOUR_MS = 3_600_000;
 
 interface Followed {
   readonly kv: KvClient;
@@ -58,61 +61,61 @@ async function followed(): Promise<Followed> {
   return { kv, port, backup, followers, stop };
 }
 
-/** Whether `close` has waited as long as it may. A timer can fire a millisecond early. */
-async function closesAtLimit(kv: KvClient): Promise<boolean> {
-  const startedAt = performance.now();
-  await kv.close();
-  return performance.now() - startedAt > FOLLOWERS_WAIT_MS - 10;
+/** From now on, `close` waits for as long as its followers need. */
+function withoutLimit(): void {
+  const { setTimeout } = timeSource;
+  const spy = vi.spyOn(timeSource, "setTimeout");
+  spy.mockImplementation((callback, ms) => setTimeout(callback, ms === FOLLOWERS_WAIT_MS ? HOUR_MS : ms));
+  onTestFinished(() => spy.mockRestore());
 }
 
-test("after close, the follower has stored the last writes, unless the time has run out", async () => {
+test("after close, the follower has stored the last writes", async () => {
   const { kv, backup } = await followed();
   for (const key of ["a", "b", "c"]) await kv.put(key, "1");
-  const isLate = await closesAtLimit(kv);
-  expect(isLate || backup.stored.join()).toBeOneOf(["a,b,c", true]);
+  withoutLimit();
+  await kv.close();
+  expect(backup.stored).toEqual(["a", "b", "c"]);
 });
 
 test("close refuses further writes at the port, so the follower stores all that were confirmed", async () => {
-  // Repeated, because a busy machine can take that long for any close.
-  await soon(async () => {
-    const { kv, port, backup, stop } = await followed();
-    await using remote = await connect([`127.0.0.1:${port}`], PATIENT);
-    const closed = new AbortController();
-    const confirmed: string[] = [];
-    const write = async (commit: (key: string) => Promise<unknown>): Promise<void> => {
-      for (;;) {
-        const key = randomUUID();
-        await commit(key);
-        confirmed.push(key);
-      }
-    };
-    const { signal } = closed;
-    const writers = Promise.allSettled([
-      write((key) => remote.put(key, "1", { signal })),
-      write((key) => remote.atomic().put(key, "1").delete("other").commit({ signal })),
-    ]);
-    await soon(async () => expect(confirmed.length).toBeGreaterThan(4));
-    const isLate = await closesAtLimit(kv);
-    closed.abort();
-    await Promise.all([writers, stop()]);
-    expect([isLate, confirmed.filter((key) => !backup.stored.includes(key))]).toEqual([false, []]);
-  });
+  const { kv, port, backup, stop } = await followed();
+  await using remote = await connect([`127.0.0.1:${port}`], PATIENT);
+  const closed = new AbortController();
+  const confirmed: string[] = [];
+  const write = async (commit: (key: string) => Promise<unknown>): Promise<void> => {
+    for (;;) {
+      const key = randomUUID();
+      await commit(key);
+      confirmed.push(key);
+    }
+  };
+  const { signal } = closed;
+  const writers = Promise.allSettled([
+    write((key) => remote.put(key, "1", { signal })),
+    write((key) => remote.atomic().put(key, "1").delete("other").commit({ signal })),
+  ]);
+  await soon(async () => expect(confirmed.length).toBeGreaterThan(4));
+  withoutLimit();
+  await kv.close();
+  closed.abort();
+  await Promise.all([writers, stop()]);
+  expect(confirmed.filter((key) => !backup.stored.includes(key))).toEqual([]);
 });
 
 test("close gives up on a follower that receives the writes, but does not store them", async () => {
   const { kv, backup } = await followed();
   backup.isBroken = true;
   await kv.put("a", "1");
-  expect(await closesAtLimit(kv)).toBe(true);
+  const startedAt = performance.now();
+  await kv.close();
+  expect(performance.now() - startedAt).toBeGreaterThan(FOLLOWERS_WAIT_MS - 10); // a timer can fire early
 });
 
 test("close does not wait for a follower that has gone", async () => {
-  // Repeated, because a busy machine can take that long for any close.
-  await soon(async () => {
-    const { kv, followers, stop } = await followed();
-    await stop();
-    await kv.put("a", "1");
-    await soon(async () => expect(await followers()).toMatchObject([{ disconnected: true }]));
-    expect(await closesAtLimit(kv)).toBe(false);
-  });
+  const { kv, followers, stop } = await followed();
+  await stop();
+  await kv.put("a", "1");
+  await soon(async () => expect(await followers()).toMatchObject([{ disconnected: true }]));
+  withoutLimit();
+  await expect(kv.close()).resolves.toBeUndefined();
 });

@@ -15,6 +15,7 @@ import type { ProcessMetrics } from "../../../coordinator/http/prometheus.ts";
 import { leaderHttpOf } from "../../../coordinator/http/proxy.ts";
 import { VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
 import { NodeServer } from "../../../storage-node/server.ts";
+import { ELECTION_TIMEOUT_MS } from "../../support/patient.ts";
 import { until } from "../../support/polling.ts";
 import { Contract } from "./contract.ts";
 
@@ -189,7 +190,15 @@ export class RestCluster {
 
   get #serverOptions() {
     const clusterFile = path.join(this.folder, "cluster.json");
-    return { host: "127.0.0.1", port: 0, clusterFile, join: [], valueBytesMax: VALUE_BYTES_MAX_DEFAULT, failed };
+    return {
+      host: "127.0.0.1",
+      port: 0,
+      clusterFile,
+      join: [],
+      electionTimeoutMs: ELECTION_TIMEOUT_MS,
+      valueBytesMax: VALUE_BYTES_MAX_DEFAULT,
+      failed,
+    };
   }
 
   /** Starts another coordinator, and waits until it knows where the leader serves REST. */

@@ -116,15 +116,13 @@ async function removeNode(): Promise<void> {
   expect(await members()).toEqual(numbered("holdfast-node", 3));
 }
 
-/** Also prints how long this machine stood still, which tells a busy one from a fault. */
 async function underLoad(load: Load, name: string, run: () => Promise<void>): Promise<void> {
-  const begun = { at: performance.now(), clock: load.clock.now };
+  const begunAt = performance.now();
   await run();
   await load.progress(50);
-  const tookMs = performance.now() - begun.at;
-  const [took, stalled] = [tookMs, tookMs - (load.clock.now - begun.clock)].map((ms) => Math.round(ms / 1_000));
+  const took = Math.round((performance.now() - begunAt) / 1_000);
   const time = new Date().toISOString();
-  console.log(`${time} ${name}: ${took} s, of which ${stalled} s stalled. Longest pause ${load.gapMs()} ms`);
+  console.log(`${time} ${name}: ${took} s. Longest pause ${load.gapMs()} ms`);
 }
 
 function numbered(name: string, count: number): string[] {

@@ -14,7 +14,6 @@ import {
 } from "../../simulation/checkers/history.ts";
 import { checkHistory } from "../../simulation/checkers/linearizability.ts";
 import { PATIENT } from "../patient.ts";
-import { MachineClock } from "../processes/machine-clock.ts";
 import { seededRandom } from "../random.ts";
 
 export interface LoadOptions {
@@ -32,10 +31,6 @@ export interface LoadOptions {
   readonly keys?: number;
   /** Decides what is asked. The timing is different in every run. */
   readonly seed: number;
-  /**
-   * Of its `MachineClock`. Lower than the default: the clock is slower while others need the CPU.
-   */
-  readonly roundMsMax?: number;
   /** Of the client library to use. Default: ours. */
   readonly connect?: (addresses: readonly string[], options: ConnectOptions) => Promise<KvClient>;
 }
@@ -49,9 +44,9 @@ export interface LoadReport {
    * Operations without effect. Refused conditions are not counted here, because they are answers.
    */
   readonly failed: number;
-  /** Longest time without any acknowledgement. Measured by `MachineClock`. */
+  /** Longest time without any acknowledgement. */
   readonly longestGapMs: number;
-  /** Duration of the slowest acknowledged operation. Measured by `MachineClock`. */
+  /** Duration of the slowest acknowledged operation. */
   readonly slowestMs: number;
   /** How often each error code occurred, and its first message. */
   readonly errors: ReadonlyMap<string, { count: number; readonly first: string }>;
@@ -90,8 +85,6 @@ let loads = 0;
 const nowNs = (): number => Math.round(performance.now() * 1e6);
 
 export class Load {
-  /** Does not count time in which the whole machine was paused. */
-  readonly clock: MachineClock;
   readonly recorder = new HistoryRecorder({ now: nowNs, operationsMax: OPERATIONS_MAX });
   readonly #options: LoadOptions;
   readonly #clients: KvClient[] = [];
@@ -106,23 +99,21 @@ export class Load {
   #acknowledged = 0;
   #unknown = 0;
   #failed = 0;
-  #acknowledgedAt: number;
+  #acknowledgedAt = performance.now();
   #longestGapMs = 0;
   #latestGapMs = 0;
   #slowestMs = 0;
   #running = true;
   #watchers: { readonly count: number; readonly done: () => void }[] = [];
 
-  private constructor(options: LoadOptions, clock: MachineClock) {
+  private constructor(options: LoadOptions) {
     this.#options = options;
-    this.clock = clock;
-    this.#acknowledgedAt = clock.now;
     this.#random = seededRandom(options.seed);
     for (let index = 0; index < (options.keys ?? 16); index++) this.#sharedKeys.push(this.#freshKey());
   }
 
   static async start(options: LoadOptions): Promise<Load> {
-    const load = new Load(options, await MachineClock.start(options.roundMsMax));
+    const load = new Load(options);
     const { addresses, clients = 2, callers = 12, timeoutMs = 2_000, connect: open = connect } = options;
     try {
       for (let client = 0; client < clients; client++) load.#clients.push(await open(addresses, { timeoutMs }));
@@ -130,7 +121,7 @@ export class Load {
       await load.close();
       throw error;
     }
-    load.#acknowledgedAt = load.clock.now;
+    load.#acknowledgedAt = performance.now();
     load.#clients.forEach((client, index) => {
       for (let caller = 0; caller < callers; caller++)
         load.#callers.push(load.#runCaller(client, index * callers + caller));
@@ -147,9 +138,7 @@ export class Load {
     await new Promise<void>((done) => this.#watchers.push({ count: this.#acknowledged + count, done }));
   }
 
-  /**
-   * The longest time without an acknowledgement since the last call. Measured by `MachineClock`.
-   */
+  /** The longest time without an acknowledgement since the last call. */
   gapMs(): number {
     this.#gap();
     const gapMs = this.#latestGapMs;
@@ -197,7 +186,7 @@ export class Load {
 
   async close(): Promise<void> {
     this.#running = false;
-    await Promise.all([...this.#clients.map((client) => client.close()), this.clock.stop()]);
+    await Promise.all(this.#clients.map((client) => client.close()));
   }
 
   async #readBack(client: KvClient, key: string): Promise<string | null> {
@@ -264,7 +253,7 @@ export class Load {
 
   /** Runs an operation and records its outcome. */
   async #settle(handle: OperationHandle, carryOut: () => Promise<Answer>): Promise<"ok" | "failed" | "unknown"> {
-    const begunAt = this.clock.now;
+    const begunAt = performance.now();
     try {
       handle.ok(await carryOut());
       this.#recordAcknowledged(begunAt);
@@ -297,7 +286,7 @@ export class Load {
   #recordAcknowledged(begunAt: number): void {
     this.#acknowledged++;
     this.#gap();
-    this.#acknowledgedAt = this.clock.now;
+    this.#acknowledgedAt = performance.now();
     this.#slowestMs = Math.max(this.#slowestMs, this.#acknowledgedAt - begunAt);
     const due = this.#watchers.filter(({ count }) => this.#acknowledged >= count);
     if (due.length === 0) return;
@@ -306,7 +295,7 @@ export class Load {
   }
 
   #gap(): void {
-    const gapMs = this.clock.now - this.#acknowledgedAt;
+    const gapMs = performance.now() - this.#acknowledgedAt;
     this.#longestGapMs = Math.max(this.#longestGapMs, gapMs);
     this.#latestGapMs = Math.max(this.#latestGapMs, gapMs);
   }

@@ -199,33 +199,15 @@ export class ClusterProcess {
   }
 
   async addNode(id: string): Promise<void> {
-    const asked = { node: id as NodeId, address: this.addressOf(id) };
-    // `addnode` fails for a node that is already a member, and `join` does not.
-    await this.#change({ op: "addnode", ...asked }, { op: "join", ...asked });
+    await this.call({ op: "addnode", node: id as NodeId, address: this.addressOf(id) });
   }
 
   async removeNode(id: string): Promise<void> {
-    await this.#change({ op: "removenode", node: id as NodeId });
+    await this.call({ op: "removenode", node: id as NodeId });
   }
 
   async setReplica(rf: number): Promise<void> {
-    await this.#change({ op: "setreplica", rf }, { op: "setreplica", rf });
-  }
-
-  /**
-   * Makes a topology change, also if the leader loses its leadership meanwhile, which happens on a
-   * busy machine. The next leader then continues the change.
-   * @param again Sent in that case, because the first leader may not have stored the change. It
-   * must do no harm if it did.
-   */
-  async #change(message: Request, again?: Request): Promise<void> {
-    try {
-      await this.call(message);
-    } catch (error) {
-      if (!(error instanceof KvError) || error.code !== "LOST") throw error;
-      await this.operationsEnded();
-      if (again) await this.call(again);
-    }
+    await this.call({ op: "setreplica", rf });
   }
 
   /** Waits until all topology operations are done. */
@@ -324,8 +306,8 @@ export class ClusterProcess {
   }
 
   /**
-   * For tests that share a cluster. Restarts what was killed or suspended, and makes the first
-   * coordinator the leader again.
+   * For tests that share a cluster. Restarts what was killed or suspended, and makes the first of
+   * two coordinators the leader again.
    */
   async restore(): Promise<void> {
     for (const { process } of [...this.#nodes.values(), ...this.#coordinators.values()]) process.child.kill("SIGCONT");
@@ -338,11 +320,7 @@ export class ClusterProcess {
     await this.healthy();
     await this.standbys(this.#coordinators.size - 1);
     if ((await this.leader()) === FIRST) return;
-    await until("the first to lead", async () => {
-      // On a busy machine the standby can take longer than the leader waits for it.
-      if ((await this.leader()) !== FIRST) await this.call({ op: "stepdown" }).catch(ignoreUnknown);
-      return (await this.leader()) === FIRST;
-    });
+    await this.call({ op: "stepdown" });
     await this.standbys(this.#coordinators.size - 1);
   }
 
@@ -387,10 +365,6 @@ export class ClusterProcess {
 function hasEnded(member: Member | undefined): boolean {
   const { child } = member?.process ?? {};
   return child !== undefined && (child.exitCode !== null || child.signalCode !== null);
-}
-
-function ignoreUnknown(error: unknown): void {
-  if (!(error instanceof KvError) || error.outcome !== "unknown") throw error;
 }
 
 /**
