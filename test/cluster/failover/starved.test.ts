@@ -1,6 +1,8 @@
 // The leader dies during a rebalance, while each process has a tenth of a core. The new leader
 // has to send heartbeats between its work, or a standby replaces it and begins the same work again.
-// The test prints the longest pause of writes. `SHARE=1` measures it without a limit.
+// Whether that happens depends on the machine, so the test only prints the elections and the longest
+// pause of writes. `SHARE=1` measures them without a limit. coordinator/core/leader.test.ts asserts
+// the CPU time of the longest iteration.
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, expect } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
@@ -15,7 +17,7 @@ const SHARE = Number(process.env["SHARE"] ?? 0.1);
 
 afterEach(() => closeEverything());
 
-longTest("a starved cluster needs one election, and finishes its rebalance", { timeout: 600_000 }, async () => {
+longTest("a starved cluster serves writes, and finishes its rebalance", { timeout: 600_000 }, async () => {
   const cluster = await ClusterProcess.start({ coordinators: 2, ...IMPATIENT });
   await fill(cluster, 30_000);
   await using kv = await connect(cluster.addresses, PATIENT);
@@ -33,19 +35,18 @@ longTest("a starved cluster needs one election, and finishes its rebalance", { t
     await cluster.killCoordinator(leader);
     let pauseMs = 0;
     let restarted: Promise<void> | undefined;
-    const epochs = new Set<number>();
     for (let count = 0; count < 300; count++) {
       const startedAt = performance.now();
-      epochs.add(parseInt((await kv.put(`key ${count}`, "x")).version));
+      await kv.put(`key ${count}`, "x");
       pauseMs = Math.max(pauseMs, performance.now() - startedAt);
       await sleep(50);
       restarted ??= cluster.startCoordinator(leader); // as a standby that could replace the new leader
     }
-    console.log(`with ${SHARE} of a core, writes paused for ${Math.round(pauseMs)} ms`);
     await restarted;
     await cluster.operationsEnded();
-    epochs.add((await cluster.call({ op: "status" })).epoch);
-    expect([...epochs]).toEqual([epoch + 1]);
+    const status = await cluster.call({ op: "status" });
+    console.log(`with ${SHARE} of a core: ${status.epoch - epoch} elections, and a pause of ${Math.round(pauseMs)} ms`);
+    expect(status.nodes.map(({ slots }) => slots)).toEqual([3072, 3072, 3072, 3072]);
   } finally {
     for (const limit of limits) limit[Symbol.dispose]();
   }
