@@ -11,7 +11,7 @@ import { buildProgram, killNodes, startProgram } from "../support/processes/node
 import { SEED } from "../support/seed.ts";
 import { byQuarter, type Plan, type Sample, signsOfAge } from "./oracle.ts";
 
-/** It only computes, so a busy machine slows it down more than other tests. */
+/** A life computes for minutes. */
 const TIMEOUT_MS = 1_800_000;
 const DAY_MS = 24 * 3_600_000;
 const MONTH_MS = 30 * DAY_MS;

@@ -1,4 +1,4 @@
-// Ages one store in the working directory, for ageing.test.ts. It takes a `Plan` as JSON, and
+// Ages one store in the working directory, for ageing.slow.test.ts. It takes a `Plan` as JSON, and
 // prints a `Sample` for each minute of its fast clock. It ends with 1 as soon as the data is wrong.
 import { advanceDate, monotonicMs } from "./fast-clock.mjs";
 import assert from "node:assert/strict";

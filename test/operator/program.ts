@@ -1,5 +1,5 @@
-// The programs of operator.test.ts: what two processes of an application do, and what an operator
-// does beneath them. A program is plain data, so that fast-check can shrink and print it.
+// The programs of operator.slow.test.ts: what two processes of an application do, and what an
+// operator does beneath them. A program is plain data, so that fast-check can shrink and print it.
 import fc from "fast-check";
 
 export const JOB_KINDS = ["plain", "removed", "delayed", "prioritized", "retried", "failing", "large"] as const;

@@ -1,4 +1,4 @@
-// The few random runs that `npm test` has time for. simulation.test.ts has the others.
+// The few random runs that `npm test` has time for. simulation.slow.test.ts has the others.
 import { expect, test } from "vitest";
 import { expectClean, FIRST_SEEDS, seedRanges } from "./clean-seeds.ts";
 import { runSeed } from "./run.ts";

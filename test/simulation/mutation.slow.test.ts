@@ -12,8 +12,8 @@
 // - N7 (a new member empties the slot first) and M3-extra. Before a new member serves a slot, it is
 //   compared with the sealed ones, and keys that only it holds are removed.
 //
-// Other files switch further rules off: W1 and W4 in watch.test.ts, T2, T3, T7 to T9 and T12 in
-// transactions.test.ts, C8-before in core/sequencer/update.test.ts, W7 in timelines.test.ts, and
+// Other files switch further rules off: W1 and W4 in watch.slow.test.ts, T2, T3, T7 to T9 and T12
+// in transactions.test.ts, C8-before in core/sequencer/update.test.ts, W7 in timelines.test.ts, and
 // C12 in scan/scan.test.ts.
 import { describe, expect, test } from "vitest";
 import { SEED } from "../support/seed.ts";

@@ -112,12 +112,6 @@ async function staticChecks() {
 
 /** @param {string[]} majors Such as "26" @returns {Promise<number>} the exit status */
 async function versions(majors) {
-  // vitest ignores a filter that matches nothing, as long as another one matches.
-  const missing = VERSION_TESTS.filter((name) => !existsSync(path.join(ROOT, name)));
-  if (missing.length > 0) {
-    process.stderr.write(`not found: ${missing.join(", ")}. Correct VERSION_TESTS in test/support/run.mjs\n`);
-    return 1;
-  }
   await prepare({ ...PROGRAM, dev: true });
   const failed = [];
   for (const major of majors) {

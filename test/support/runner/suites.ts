@@ -2,7 +2,8 @@
 //
 // `npm test` needs nothing but Node.js, skips nothing, and is quick. So it leaves out each file
 // that can start a process or skip a test, by itself or through the files of test/ that it imports.
-// It also leaves out the files in `SLOW`. Its only tests with processes are those in test/smoke/.
+// It also leaves out `*.slow.test.ts`: files that compute for five seconds or more. Its only tests
+// with processes are those in test/smoke/.
 //
 // `npm run test:long` takes the files of both that do something else in it.
 import { readdirSync, readFileSync } from "node:fs";
@@ -12,57 +13,13 @@ import { codeOnly, importsOf, type SourceFile } from "../source-text.ts";
 const STARTERS = ["node:child_process", "playwright-core"];
 const VARYING = ["test/support/long.ts", "test/support/seed.ts", "fast-check"];
 const SKIPS = /\.(?:skipIf|runIf)\(|\b(?:test|describe)\.skip\b|(?<![.#\w])skip\(/;
-/** Each computes for five seconds or more. Together they would double the time of `npm test`. */
-export const SLOW = [
-  "test/applications/boundary.test.ts",
-  "test/applications/tokens.test.ts",
-  "test/clients/bullmq-call-order.test.ts",
-  "test/clients/bullmq-lifecycle.test.ts",
-  "test/clients/bullmq-limits.test.ts",
-  "test/coordinator/applications/boundary.test.ts",
-  "test/coordinator/applications/manage.test.ts",
-  "test/coordinator/backup/folder-sink.test.ts",
-  "test/coordinator/core/election/standby.test.ts",
-  "test/coordinator/core/requests/rejoin.test.ts",
-  "test/coordinator/core/requests/status.test.ts",
-  "test/coordinator/core/ring/placement.test.ts",
-  "test/coordinator/core/usage/estimate.test.ts",
-  "test/coordinator/embedded/damage.test.ts",
-  "test/coordinator/embedded/followers.test.ts",
-  "test/coordinator/redis/apps/boundary.test.ts",
-  "test/coordinator/redis/lua/limits.test.ts",
-  "test/coordinator/redis/pubsub/pubsub.test.ts",
-  "test/operator/operator.test.ts",
-  "test/operator/queues.test.ts",
-  "test/shared/client/change-options.test.ts",
-  "test/shared/client/delete-prefix.test.ts",
-  "test/shared/client/requests/bulk.test.ts",
-  "test/shared/client/streams.test.ts",
-  "test/simulation/checkers/linearizability-random.test.ts",
-  "test/simulation/etcd.test.ts",
-  "test/simulation/mutation.test.ts",
-  "test/simulation/shared-watches.test.ts",
-  "test/simulation/simulation.test.ts",
-  "test/simulation/steps.test.ts",
-  "test/simulation/streams.test.ts",
-  "test/simulation/watch.test.ts",
-  "test/simulation/world/world.test.ts",
-  "test/storage-node/engine/directory/data-directory.test.ts",
-  "test/storage-node/engine/directory/full-disk.test.ts",
-  "test/storage-node/engine/engine.test.ts",
-  "test/storage-node/engine/failures.test.ts",
-  "test/storage-node/engine/power-cut.test.ts",
-  "test/storage-node/engine/table/changing-sizes.test.ts",
-  "test/storage-node/engine/table/random-damage.test.ts",
-  "test/storage-node/engine/table/rebuild.test.ts",
-  "test/storage-node/engine/table/scrub.test.ts",
-];
 
 /** Each test file is in one of these lists. `npm test` runs the first two. */
 export interface Suites {
   readonly inProcess: string[];
   readonly smoke: string[];
-  readonly rest: string[];
+  readonly slow: string[];
+  readonly withProcesses: string[];
 }
 
 /** All TypeScript files in test/. @param root The folder of the repository */
@@ -73,12 +30,13 @@ export function readTests(root: string): SourceFile[] {
 }
 
 export function suitesOf(files: readonly SourceFile[]): Suites {
-  const leftOut = new Set([...SLOW, ...startingOrSkipping(files)]);
-  const suites: Suites = { inProcess: [], smoke: [], rest: [] };
+  const leftOut = startingOrSkipping(files);
+  const suites: Suites = { inProcess: [], smoke: [], slow: [], withProcesses: [] };
   for (const { path: file } of files) {
     if (!file.endsWith(".test.ts")) continue;
     if (file.startsWith("test/smoke/")) suites.smoke.push(file);
-    else suites[leftOut.has(file) ? "rest" : "inProcess"].push(file);
+    else if (file.endsWith(".slow.test.ts")) suites.slow.push(file);
+    else suites[leftOut.has(file) ? "withProcesses" : "inProcess"].push(file);
   }
   return suites;
 }

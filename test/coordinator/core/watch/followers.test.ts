@@ -1,4 +1,4 @@
-// When a follower counts as up to date. test/simulation/watch.test.ts has whole clusters.
+// When a follower counts as up to date. test/simulation/watch.slow.test.ts has whole clusters.
 import { expect, test } from "vitest";
 import { Followers } from "../../../../coordinator/core/watch/followers.ts";
 

@@ -1,5 +1,5 @@
 // When the scrub runs, and that it finds nothing in an intact table. What it finds in a damaged one
-// is in random-damage.test.ts.
+// is in random-damage.slow.test.ts.
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
