@@ -37,7 +37,7 @@ async function watchesAtLeader(): Promise<number> {
   const session = await openSession(cluster.addresses[0] ?? "", PATIENT);
   try {
     const { clients } = await session.call({ op: "clients" });
-    return clients.reduce((sum, { watches = 0 }) => sum + watches, 0);
+    return clients.reduce((sum, { watches }) => sum + watches, 0);
   } finally {
     await session.close();
   }
