@@ -1,39 +1,53 @@
 // Runs the program on a build, in a process of its own, so that it loads the build as an
 // application does and not through vitest.
 import { execFile, execFileSync } from "node:child_process";
+import { createHash } from "node:crypto";
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { freePort } from "../support/ports.ts";
+import { programEnv } from "../support/processes/node-process.ts";
 import type { Report } from "./program/answers.ts";
-import type { Part } from "./program/main.ts";
 
 export const TODAY = fileURLToPath(new URL("../../", import.meta.url));
 const PROGRAM = "test/compatibility/program";
-const PORTS = 20;
+const PORTS = 30;
 const OPTIONS = "--ignoreConfig --noCheck --noResolve --rewriteRelativeImportExtensions --target es2023".split(" ");
+
+function sourcesOfProgram(): string[] {
+  const names = readdirSync(path.join(TODAY, PROGRAM), { recursive: true, encoding: "utf8" });
+  return names
+    .filter((name) => name.endsWith(".ts"))
+    .map((name) => path.join(PROGRAM, name))
+    .sort();
+}
+
+/** Of the program's sources. */
+export function programHash(): string {
+  const text = sourcesOfProgram()
+    .map((file) => readFileSync(path.join(TODAY, file), "utf8"))
+    .join("");
+  return createHash("sha256").update(text.replaceAll("\r\n", "\n")).digest("hex");
+}
 
 export class Program implements Disposable {
   readonly #folder = mkdtempSync(path.join(os.tmpdir(), "holdfast-compatibility-"));
 
   constructor() {
-    const sources = readdirSync(path.join(TODAY, PROGRAM), { recursive: true, encoding: "utf8" })
-      .filter((name) => name.endsWith(".ts"))
-      .map((name) => path.join(PROGRAM, name));
     const output = ["--module", "esnext", "--rootDir", ".", "--outDir", this.#folder];
     const compiler = "node_modules/typescript/bin/tsc";
-    const args = [compiler, ...OPTIONS, ...output, ...sources, "test/support/certificates.ts"];
+    const args = [compiler, ...OPTIONS, ...output, ...sourcesOfProgram(), "test/support/certificates.ts"];
     execFileSync(process.execPath, args, { cwd: TODAY });
     writeFileSync(path.join(this.#folder, "package.json"), '{ "type": "module" }');
   }
 
-  async run(build: string, part: Part): Promise<Report> {
+  async run(build: string): Promise<Report> {
     const cwd = mkdtempSync(path.join(this.#folder, "run-"));
-    const args = [path.join(this.#folder, PROGRAM, "main.js"), build, part];
+    const args = [path.join(this.#folder, PROGRAM, "main.js"), build];
     for (let count = 0; count < PORTS; count++) args.push(String(await freePort()));
-    await promisify(execFile)(process.execPath, args, { cwd });
+    await promisify(execFile)(process.execPath, args, { cwd, env: programEnv() });
     return JSON.parse(readFileSync(path.join(cwd, "report.json"), "utf8")) as Report;
   }
 

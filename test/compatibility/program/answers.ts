@@ -14,6 +14,7 @@ export interface Report {
 }
 
 export const PATIENCE_MS = 60_000;
+const POLL_MS_MAX = 50;
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 /** The only TTL of the program. What remains of it is recorded as `<ttl in ms>` or `<ttl in s>`. */
@@ -31,6 +32,10 @@ const used = new Set<string>();
 
 export function offer(...features: string[]): void {
   for (const feature of features) offered.add(feature);
+}
+
+export function isOffered(feature: string): boolean {
+  return offered.has(feature);
 }
 
 export function use(...features: string[]): void {
@@ -108,11 +113,11 @@ export async function askOddOptions(
 /** Repeats a check until its result is truthy. An exception counts as not yet. */
 export async function eventually<Result>(check: () => Result | Promise<Result>): Promise<NonNullable<Result>> {
   const deadline = performance.now() + PATIENCE_MS;
-  for (;;) {
+  for (let pauseMs = 1; ; pauseMs = Math.min(2 * pauseMs, POLL_MS_MAX)) {
     const result = await (async () => await check())().catch(() => undefined);
     if (result) return result;
     if (performance.now() > deadline) throw new Error(`this never held: ${String(check)}`);
-    await sleep(25);
+    await sleep(pauseMs);
   }
 }
 
@@ -175,7 +180,7 @@ function normalizedText(text: string, field: string): string {
   if (/^\d{4}-\d\d-\d\dT[\d:.]+Z$/.test(text)) return `<ISO ${normalizedNumber(Date.parse(text))}>`;
   return (/version|etag/i.test(field) ? text.replace(/\d+\.\d+/, "<version>") : text)
     .replaceAll(process.cwd(), "<directory>")
-    .replace(/127\.0\.0\.1:\d+/g, "<address>")
+    .replace(/127(?:\.\d+){3}:\d+/g, "<address>")
     .replace(/holdfast-app-[\w.-]+/g, "<token>")
     .replace(/[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}/g, "<uuid>");
 }

@@ -1,6 +1,6 @@
 // Uses everything that a build of Holdfast offers, and writes the answers to report.json.
 //
-//   node main.js <folder of a build> <part> <free ports…>      in an empty directory
+//   node main.js <folder of a build> <free ports…>      in an empty directory
 //
 // It asserts nothing: an error or a missing method is an answer like any other. It imports only
 // types from this checkout, and runs one call at a time.
@@ -21,29 +21,25 @@ import { useAdministration, useRest } from "./servers/rest.ts";
 import { useRuntime } from "./servers/runtime.ts";
 import { useShell } from "./servers/shell.ts";
 
-export type Part = "free-ports" | "usual-ports";
-
 for (const name of Object.keys(process.env)) if (name.startsWith("HOLDFAST_")) delete process.env[name];
 
 const library = await loadLibrary();
 await offerCommandLines();
-if ((process.argv[3] as Part) === "usual-ports") await useLocalCluster(library);
-else {
-  const cluster = await startCluster();
-  // These list and copy all keys, so they come first.
-  await useShell(cluster);
-  await useRuntime(cluster, library);
-  await useRest(cluster);
-  await useEvents(cluster);
-  await useRedis(cluster);
-  const kv = await useClient(cluster, library);
-  await useObjects(kv);
-  await useAdapters(kv, cluster, library);
-  void kv.close(); // in 0.5.0 it never resolves after a write with `signal: null`
-  await useAdministration(cluster);
-  await useNodeServer(cluster);
-  await useEmbedded(library);
-  await useTesting(library);
-}
+const cluster = await startCluster();
+// These list and copy all keys, so they come first.
+await useShell(cluster);
+await useRuntime(cluster, library);
+await useRest(cluster);
+await useEvents(cluster);
+await useRedis(cluster);
+const kv = await useClient(cluster, library);
+await useObjects(kv);
+await useAdapters(kv, cluster, library);
+void kv.close(); // in 0.5.0 it never resolves after a write with `signal: null`
+await useAdministration(cluster);
+await useNodeServer(cluster);
+await useEmbedded(library);
+await useTesting(library);
+await useLocalCluster(library);
 writeFileSync("report.json", JSON.stringify(report()));
 process.exit(0);

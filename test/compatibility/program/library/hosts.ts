@@ -44,7 +44,15 @@ export async function useEmbedded(library: Library): Promise<void> {
 
 export async function useTesting(library: Library): Promise<void> {
   const { startCluster, TestCluster } = library["./testing"];
-  const cluster = await startCluster({ nodes: 1, coordinators: 1, replicas: 1, valueBytesMax: 2_048 });
+  const cluster = await startCluster({
+    nodes: 1,
+    coordinators: 1,
+    replicas: 1,
+    valueBytesMax: 2_048,
+    electionTimeoutMs: timeoutMs,
+  });
+  // An answer of its own, because one that uses something new is not compared.
+  await ask("startCluster with electionTimeoutMs", () => cluster instanceof TestCluster);
   const kv = await cluster.connect({ timeoutMs });
   await ask("startCluster", () => [cluster instanceof TestCluster, cluster.addresses, cluster.nodeIds]);
   await ask("startCluster with valueBytesMax", () => kv.put("large", "x".repeat(2_049)));

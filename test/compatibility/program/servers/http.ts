@@ -1,5 +1,6 @@
 // Sends HTTP requests, and notes which routes and parameters of the OpenAPI document they use.
 import { eventually, namesOf, offer, use } from "../answers.ts";
+import { isPatient } from "./processes.ts";
 
 export interface Server {
   readonly url: string;
@@ -66,23 +67,29 @@ export async function send(
   });
 }
 
-/** Repeats a request while the cluster is unavailable, as it can be on a very slow machine. */
+/** Repeats a request while a release without an election timeout is unavailable. */
 export async function request(server: Server, line: string, extras?: Extras): Promise<Answer> {
-  return await eventually(async () => {
-    const response = await send(server, line, extras);
-    const bytes = Buffer.from(await response.arrayBuffer());
-    const type = response.headers.get("content-type") ?? "";
-    const text = type.includes("octet-stream") ? bytes : bytes.toString();
-    const body: unknown = type.includes("json") && bytes.length > 0 ? JSON.parse(bytes.toString()) : text;
-    const headers = Object.fromEntries([...response.headers].filter(([name]) => HEADERS.includes(name)));
-    const location = response.headers.get("location")?.replace(/\d+$/, "<id>");
-    if (location !== undefined) headers["location"] = location;
-    return response.status === 503 ? undefined : { status: response.status, headers, body };
-  });
+  const once = async (): Promise<Answer> => await answerOf(await send(server, line, extras));
+  if (isPatient()) return await once();
+  return await eventually(() => once().then((answer) => (answer.status === 503 ? undefined : answer)));
 }
 
-/** Each metric with its type. Without labels, because many appear only with their first event. */
+async function answerOf(response: Response): Promise<Answer> {
+  const bytes = Buffer.from(await response.arrayBuffer());
+  const type = response.headers.get("content-type") ?? "";
+  const text = type.includes("octet-stream") ? bytes : bytes.toString();
+  const body: unknown = type.includes("json") && bytes.length > 0 ? JSON.parse(bytes.toString()) : text;
+  const headers = Object.fromEntries([...response.headers].filter(([name]) => HEADERS.includes(name)));
+  const location = response.headers.get("location")?.replace(/\d+$/, "<id>");
+  if (location !== undefined) headers["location"] = location;
+  return { status: response.status, headers, body };
+}
+
+/**
+ * Each metric with its type. Without labels, because many appear only with their first event, and
+ * without those of Node.js, which depend on its version and on the system.
+ */
 export async function metricsOf(server: Server): Promise<object> {
   const { body } = await request(server, "GET /metrics");
-  return namesOf([...String(body).matchAll(/^# TYPE (.*)$/gm)].map(([, metric = ""]) => metric));
+  return namesOf([...String(body).matchAll(/^# TYPE (?!nodejs_|process_)(.*)$/gm)].map(([, metric = ""]) => metric));
 }

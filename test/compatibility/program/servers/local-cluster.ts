@@ -1,6 +1,6 @@
-// `./runtime up` and `down`, and how a command chooses its cluster. This part needs the usual
-// ports: the nodes of `up` take them, and a command without an address tries 7401.
-import { mkdirSync } from "node:fs";
+// `./runtime up` and `down`, and how a command chooses its cluster. It takes none of the usual ports
+// of 127.0.0.1, so it can run beside other tests.
+import { mkdirSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { ask, eventually, PATIENCE_MS, shapeOf } from "../answers.ts";
 import type { Library } from "../library/tracking.ts";
@@ -10,14 +10,14 @@ import { RedisConnection } from "./resp.ts";
 const USUAL_PORT = 7401;
 
 export async function useLocalCluster(library: Library): Promise<void> {
-  // So no command can reach a cluster that is not the program's. Another test may have the port for
-  // a moment, because `serve` takes it whenever it is free.
-  const usual = await eventually(() =>
-    library["./embedded"].open("usual", { port: USUAL_PORT, timeoutMs: PATIENCE_MS }),
-  );
-  await usual.put("who", "the cluster at the usual port");
-  for (const folder of ["project/below", "elsewhere"]) mkdirSync(folder, { recursive: true });
   const [port, http, redis] = [freePort(), freePort(), freePort()];
+  // A command without a port tries the usual one. No other test has this address of loopback.
+  const host = `127.74.${port >> 8}.${port & 255}`;
+  const usual = await library["./embedded"].open("usual", { host, port: USUAL_PORT, timeoutMs: PATIENCE_MS });
+  await usual.put("who", "the cluster at the usual port");
+  for (const folder of ["project/below", "project/data/up", "elsewhere"]) mkdirSync(folder, { recursive: true });
+  // Every release takes the ports that it finds here.
+  writeFileSync("project/data/up/ports.json", JSON.stringify({ "node A": { port: freePort(), http: freePort() } }));
   const project = { cwd: "project" };
   try {
     const options = `--port ${port} --http ${http} --redis ${redis} --database-0-for 3 --max-value 2048`;
@@ -33,7 +33,7 @@ export async function useLocalCluster(library: Library): Promise<void> {
       connection.close();
       return replies;
     });
-    await useChoices(port);
+    await useChoices(port, host);
     await ask("connect without an address", async () => {
       process.chdir("project");
       const kv = await library["."].connect({ timeoutMs: PATIENCE_MS }).finally(() => process.chdir(".."));
@@ -47,22 +47,24 @@ export async function useLocalCluster(library: Library): Promise<void> {
   await usual.close();
 }
 
-async function useChoices(port: number): Promise<void> {
+async function useChoices(port: number, usualHost: string): Promise<void> {
   const env = { HOLDFAST_CONNECT: `127.0.0.1:${port}` };
+  const otherEnv = { HOLDFAST_CONNECT: `${usualHost}:${USUAL_PORT}` };
   const places = {
     "a local cluster": { cwd: "project/below" },
     HOLDFAST_CONNECT: { cwd: "elsewhere", env },
+    "HOLDFAST_CONNECT of the other": { cwd: "elsewhere", env: otherEnv },
     "nothing else": { cwd: "elsewhere" },
-    "both of them": { cwd: "project", env: { HOLDFAST_CONNECT: `127.0.0.1:${USUAL_PORT}` } },
+    "both of them": { cwd: "project", env: otherEnv },
   } satisfies Record<string, Surroundings>;
   const choices: [flags: string, place: keyof typeof places][] = [
     ["", "both of them"],
-    ["--host 127.0.0.1", "a local cluster"],
-    ["--host 127.0.0.1", "HOLDFAST_CONNECT"],
-    ["--host 127.0.0.1", "nothing else"],
-    [`--port ${USUAL_PORT}`, "HOLDFAST_CONNECT"],
-    [`--join 127.0.0.1:${USUAL_PORT}`, "a local cluster"],
-    [`--connect 127.0.0.1:${USUAL_PORT}`, "a local cluster"],
+    [`--host ${usualHost}`, "a local cluster"],
+    [`--host ${usualHost}`, "HOLDFAST_CONNECT"],
+    [`--host ${usualHost}`, "nothing else"],
+    [`--port ${port}`, "HOLDFAST_CONNECT of the other"],
+    [`--join ${usualHost}:${USUAL_PORT}`, "a local cluster"],
+    [`--connect ${usualHost}:${USUAL_PORT}`, "a local cluster"],
     [`--cluster-file ${path.resolve("project/data/up/cluster.json")}`, "nothing else"],
   ];
   for (const [flags, place] of choices)

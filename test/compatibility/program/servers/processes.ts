@@ -6,7 +6,7 @@ import type * as Commander from "commander";
 import type * as Flags from "../../../../coordinator/cli/flags.ts";
 import type { CommandSpec } from "../../../../coordinator/shell/command.ts";
 import type * as Config from "../../../../storage-node/config.ts";
-import { ask, offer, PATIENCE_MS, use } from "../answers.ts";
+import { ask, isOffered, offer, PATIENCE_MS, use } from "../answers.ts";
 import { BUILD, importOfBuild, packageOfBuild, readOfBuild } from "../build.ts";
 
 type Name = "runtime" | "node_server";
@@ -26,7 +26,7 @@ export interface Running {
 }
 
 const UNAVAILABLE = 3;
-const ports = process.argv.slice(4).map(Number);
+const ports = process.argv.slice(3).map(Number);
 const children = new Set<ChildProcessWithoutNullStreams>();
 let shellCommands: readonly CommandSpec[] = [];
 process.on("SIGTERM", () => process.exit(1));
@@ -74,12 +74,20 @@ function isOption(word: string): boolean {
   return word.startsWith("--");
 }
 
+/** Whether the build has an election timeout. Without one, a stall makes its cluster unavailable. */
+export function isPatient(): boolean {
+  return isOffered("runtime --election-timeout");
+}
+
 /** @param line The arguments, separated by spaces. */
 export function start(name: Name, line: string, { cwd, env, input }: Surroundings = {}): Running {
   const args = line.split(" ").filter((word) => word !== "");
   use(`${name} ${args[0]}`.replace(/\d+$/, "<port>"), ...args.filter(isOption).map((option) => `${name} ${option}`));
   if (name === "runtime") useShellCommand(args);
-  const child = spawn(process.execPath, [path.join(BUILD, name), ...args], {
+  // It does not count as used, because an answer that uses something new is not compared.
+  const patience =
+    isPatient() && ["serve", "up"].includes(args[0] ?? "") ? ["--election-timeout", String(PATIENCE_MS)] : [];
+  const child = spawn(process.execPath, [path.join(BUILD, name), ...args, ...patience], {
     cwd,
     env: { ...process.env, HOLDFAST_SKIP_BUILD: "1", NO_COLOR: "1", ...env },
   });
@@ -102,13 +110,13 @@ export interface Ended {
   readonly output: string;
 }
 
-/** Repeats a command while the cluster is unavailable, as it can be on a very slow machine. */
+/** Repeats a command while a release without an election timeout is unavailable. */
 export async function run(name: Name, line: string, surroundings: Surroundings = {}): Promise<Ended> {
   const deadline = performance.now() + PATIENCE_MS;
   for (;;) {
     const { ended, output } = start(name, line, { input: "", ...surroundings });
     const status = await ended;
-    if (status !== UNAVAILABLE || performance.now() > deadline) return { status, output: output() };
+    if (isPatient() || status !== UNAVAILABLE || performance.now() > deadline) return { status, output: output() };
   }
 }
 
@@ -126,7 +134,7 @@ export function linesOf(output: string): unknown[] {
 
 /** Records the exit status, and the output if it is JSON. Other output is for people. */
 export async function askRun(name: Name, line: string, surroundings?: Surroundings): Promise<void> {
-  await ask(`${name} ${line.replace(/\b\d{5}\b/g, "<port>").replace(/\S*\//g, "")}`, async () => {
+  await ask(`${name} ${line.replace(/(?:127\.0\.0\.1:)?\b\d{5}\b/g, "<port>").replace(/\S*\//g, "")}`, async () => {
     const { status, output } = await run(name, line, surroundings);
     return line.includes("--json") ? { status, output: linesOf(output) } : { status };
   });

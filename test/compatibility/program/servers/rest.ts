@@ -197,7 +197,12 @@ export async function useAdministration(cluster: Cluster): Promise<void> {
   );
   const place = `--join ${cluster.address} --cluster-file standby/cluster.json`;
   const standby = start("runtime", `serve ${place} --port ${freePort()} --http ${http} ${TOKEN_FILES}`);
-  await ask("GET /keys of a standby", () => request({ ...cluster, url: `http://127.0.0.1:${http}` }, "GET /keys"));
+  await ask("GET /keys of a standby", () =>
+    eventually(async () => {
+      const answer = await request({ ...cluster, url: `http://127.0.0.1:${http}` }, "GET /keys");
+      return answer.status !== 503 && answer; // until it has found the leader
+    }),
+  );
   await ask("POST /admin/stepdown with a standby", () =>
     eventually(async () => {
       const answer = await request(cluster, "POST /admin/stepdown");

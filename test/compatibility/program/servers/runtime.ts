@@ -14,10 +14,11 @@ import type { Cluster } from "./cluster.ts";
 import { askRun, freePort, linesOf, run, start, useShellCommand } from "./processes.ts";
 
 export async function useRuntime(cluster: Cluster, library: Library): Promise<void> {
+  const useFailures = await startFailures(cluster);
   await useSingleCommands(cluster);
-  await useFailures(cluster);
   await useBackup(cluster);
   await useSecondCluster(cluster, library);
+  await useFailures();
 }
 
 async function useSingleCommands({ access, address, token }: Cluster): Promise<void> {
@@ -26,6 +27,7 @@ async function useSingleCommands({ access, address, token }: Cluster): Promise<v
   await ask("runtime get of a missing key", () => run("runtime", "get missing", { env }));
   for (const line of ["--version", "demo --help"]) await askRun("runtime", line, { env });
   await askRun("runtime", "serve --state nonsense --state-password-file token", { env });
+  await askRun("runtime", "serve --election-timeout 1", { env });
   await askRun("runtime", "recover --json", { env });
   await askRun("runtime", "up --node-port 65535 --nodes 2", { env });
   await askRun("runtime", `shell --json --stop-on-error ${access}`, { input: "get apple\nget missing\nget apple\n" });
@@ -44,16 +46,22 @@ async function useSingleCommands({ access, address, token }: Cluster): Promise<v
   });
 }
 
-/** A proxy that breaks for good when it sees a put. */
-async function useFailures({ address }: Cluster): Promise<void> {
+/**
+ * Sends a put to a proxy, which then breaks for good. The command tries again for ten seconds.
+ * @returns a function that asks for its end
+ */
+async function startFailures({ address }: Cluster): Promise<() => Promise<void>> {
   let isBroken = false;
   const proxy = net.createServer((client) => {
     const server = net.connect(Number(address.split(":")[1]), "127.0.0.1");
     for (const socket of [client, server]) socket.on("error", () => {});
     client.on("close", () => server.destroy());
-    client.on("data", (bytes) => (isBroken ||= bytes.includes("lost-answer")) && client.destroy());
+    client.on("data", (bytes) => {
+      isBroken ||= bytes.includes("lost-answer");
+      if (isBroken) client.destroy();
+      else server.write(bytes);
+    });
     if (isBroken) client.destroy();
-    else client.pipe(server);
     // The command would repeat the put at any other address that the coordinator names.
     createInterface(server)
       .on("error", () => {})
@@ -62,15 +70,18 @@ async function useFailures({ address }: Cluster): Promise<void> {
   await once(proxy.listen(0, "127.0.0.1"), "listening");
   const proxyAddress = `127.0.0.1:${(proxy.address() as net.AddressInfo).port}`;
   const access = `--connect ${proxyAddress} --token-file token --json`;
-  await ask("runtime put without an answer", async () => {
-    const { ended, output } = start("runtime", `put lost-answer 1 ${access}`);
-    return [await ended, (JSON.parse(output()) as { outcome?: string }).outcome];
-  });
-  await ask("runtime get without a cluster", async () => {
-    const { ended, output } = start("runtime", `get apple ${access}`);
-    return [await ended, linesOf(output())];
-  });
-  proxy.close();
+  const put = start("runtime", `put lost-answer 1 ${access}`);
+  await eventually(() => isBroken);
+  return async () => {
+    await ask("runtime put without an answer", async () => {
+      return [await put.ended, (JSON.parse(put.output()) as { outcome?: string }).outcome];
+    });
+    await ask("runtime get without a cluster", async () => {
+      const { ended, output } = start("runtime", `get apple ${access}`);
+      return [await ended, linesOf(output())];
+    });
+    proxy.close();
+  };
 }
 
 async function useBackup({ access }: Cluster): Promise<void> {
