@@ -1,13 +1,11 @@
 // Old releases store an `addnode` with an address that they cannot dial, and then crash in a loop.
-import path from "node:path";
-import { pathToFileURL } from "node:url";
 import { afterEach, expect, test } from "vitest";
 import { PATIENT } from "../../support/patient.ts";
 import { closeEverything } from "../../support/processes/cluster-checks.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import type * as Session from "../../../shared/client/connection/session.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
-import { buildRelease, clientOf, hasReleases, RELEASES } from "../../support/processes/release.ts";
+import { buildRelease, clientOf, hasReleases, importOf, RELEASES } from "../../support/processes/release.ts";
 
 afterEach(() => closeEverything());
 
@@ -16,8 +14,7 @@ test.runIf(hasReleases())("a cluster that has stored a malformed address starts,
   const cluster = await ClusterProcess.start({ nodes: 0, build });
   await cluster.startNode("A");
   // Today's client refuses these servers.
-  const file = pathToFileURL(path.join(build, "dist/shared/client/connection/session.js"));
-  const { openSession } = (await import(file.href)) as typeof Session;
+  const { openSession } = await importOf<typeof Session>(build, "shared/client/connection/session.js");
   await using session = await openSession(cluster.address, PATIENT);
   await session.call({ op: "addnode", node: "A" as NodeId, address: cluster.addressOf("A") });
   await using kv = await (await clientOf(build)).connect(cluster.address, PATIENT);

@@ -1,11 +1,14 @@
-// The Redis ports and followers of every release work with today's servers. upgrade.test.ts has
-// their client libraries and shells, and clients/bullmq-kills.test.ts their workers.
+// The client libraries, Redis ports and followers of every release work with today's servers.
+// upgrade.test.ts has their shells, and clients/bullmq-kills.test.ts their workers.
+import fs from "node:fs";
 import path from "node:path";
-import { expect, test } from "vitest";
-import { startCluster } from "../../../coordinator/testing/cluster.ts";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
+import type { TestCluster } from "../../../coordinator/testing/cluster.ts";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { addApp, operatorOf } from "../../coordinator/redis/apps/shared-port.ts";
 import { ask } from "../../coordinator/redis/talk.ts";
+import { runWords } from "../../coordinator/shell/run-shell.ts";
 import { variants } from "../../support/long.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { soon } from "../../support/polling.ts";
@@ -13,23 +16,69 @@ import { freePort } from "../../support/ports.ts";
 import { killProcess, startProgram } from "../../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
 import { buildRelease, clientOf, hasReleases, RELEASES } from "../../support/processes/release.ts";
+import { startCluster } from "../../support/test-cluster.ts";
 
 const WITH_REDIS = Object.values(RELEASES).slice(1);
 const WITH_FOLLOWER = Object.values(RELEASES).slice(3);
 const withHistory = test.skipIf(!hasReleases());
 
+/** For the tests that do not depend on other keys. */
+let cluster: TestCluster;
+
 useOwnFolders();
+beforeAll(async () => void (cluster = await startCluster()));
+afterAll(() => cluster.close());
 
 const run = (commit: string, ...args: string[]) => startProgram("runtime", args, folder, [], buildRelease(commit));
 
+withHistory("clients of earlier releases find partitioned keys", async () => {
+  const libraries = await Promise.all(Object.values(RELEASES).map((commit) => clientOf(buildRelease(commit))));
+  const clients = await Promise.all([{ connect }, ...libraries].map((one) => one.connect(cluster.addresses, PATIENT)));
+  const large = "large ".repeat(10_000);
+  for (const [number, writer] of clients.entries()) {
+    const keys = Array.from({ length: 20 }, (_, index) => `list:${index % 4}~${number}:${index}`);
+    await Promise.all(keys.map((key) => writer.put(key, key)));
+    await writer.put(`large~${number}`, large);
+    for (const reader of clients)
+      for (const consistency of ["quorum", "one"] as const) {
+        const found = await Promise.all(keys.map((key) => reader.get(key, { consistency })));
+        expect(found.map((entry) => entry?.text())).toEqual(keys);
+        expect((await reader.get(`large~${number}`, { consistency }))?.text() === large).toBe(true);
+      }
+  }
+  await Promise.all(clients.map((client) => client.close()));
+});
+
+withHistory("a1b35d9 restores and imports a backup that this version has written", async () => {
+  await using empty = await startCluster();
+  const kv = await empty.connect(PATIENT);
+  const backup = path.join(folder, "backup");
+  const sink = new FolderSink(backup, Infinity, () => {});
+  await sink.open();
+  await sink.begin();
+  for (const key of ["full", "incremental"]) {
+    await sink.write([{ key, value: "1", version: "" }]);
+    await sink.mark("1.1-5f0c2a91");
+  }
+  await sink.close();
+
+  const succeed = async (...args: string[]): Promise<void> =>
+    expect(await run(RELEASES.fourth, ...args, "--connect", empty.addresses.join()).ended).toMatchObject({ code: 0 });
+  await succeed("restore", backup, "--at", new Date(Date.now() + 1_000).toISOString());
+  expect(await kv.delete("full")).toMatchObject({ found: true });
+  expect((await kv.get("incremental"))?.text()).toBe("1");
+  await succeed("import", path.join(backup, fs.readdirSync(backup).find((name) => name.includes("whole")) ?? ""));
+  expect((await kv.get("full"))?.text()).toBe("1");
+});
+
 withHistory.each(WITH_REDIS)("the Redis port of %s reads and writes", async (commit) => {
-  await using cluster = await startCluster();
   const kv = await cluster.connect(PATIENT);
-  await kv.put("apple", "red");
+  await kv.put("apple", commit);
+  await kv.delete("a");
   const port = await freePort();
   await run(commit, "redis", "--port", String(port), "--no-http", "--connect", cluster.addresses.join()).ready;
   const replies = await ask(port, "GET apple", "MSET a 1 b 2", "MULTI", "INCR a", "DEL b", "EXEC", "MGET a b");
-  expect([...replies.slice(0, 2), ...replies.slice(5)]).toEqual(["red", "+OK", [2, 1], ["2", null]]);
+  expect([...replies.slice(0, 2), ...replies.slice(5)]).toEqual([commit, "+OK", [2, 1], ["2", null]]);
   expect((await kv.get("a"))?.text()).toBe("2");
 });
 
@@ -45,8 +94,7 @@ withHistory.each(variants(WITH_FOLLOWER.slice(-1), WITH_FOLLOWER, WITH_FOLLOWER.
     await soon(() => expect(follower.said()).toContain("the copy is whole"));
     await source.put("after", "2");
     await soon(async () => {
-      await startProgram("runtime", ["restore", backup, "--at", "now", "--connect", second.addresses.join()], folder)
-        .ended;
+      await runWords(["restore", backup, "--at", "now"], { connect: () => operatorOf(second) });
       expect([(await target.get("before"))?.text(), (await target.get("after"))?.text()]).toEqual(["1", "2"]);
     });
     await killProcess(follower, "SIGTERM");
@@ -84,7 +132,6 @@ async function switchOver(startFollower: Start, startSwitchover: Start): Promise
 }
 
 withHistory("a client without applications is refused with their token, whose prefix it would not add", async () => {
-  await using cluster = await startCluster();
   await using operator = await operatorOf(cluster);
   const old = await clientOf(buildRelease(RELEASES.fourth));
   await expect(old.connect(cluster.addresses, { token: await addApp(operator, "shop") })).rejects.toThrow(
@@ -93,7 +140,6 @@ withHistory("a client without applications is refused with their token, whose pr
 });
 
 withHistory("the locks of 538131d1, whose waiters do not queue, exclude ours", async () => {
-  await using cluster = await startCluster();
   await using older = await (await clientOf(buildRelease(RELEASES.sixth))).connect(cluster.addresses, PATIENT);
   const newer = await cluster.connect(PATIENT);
   for (const [holder, other] of [
@@ -109,7 +155,6 @@ withHistory("the locks of 538131d1, whose waiters do not queue, exclude ours", a
 });
 
 withHistory("S2: the writers of 538131d1, which number their messages, share a stream with ours", async () => {
-  await using cluster = await startCluster();
   const old = await clientOf(buildRelease(RELEASES.sixth));
   const writers = await Promise.all(
     [old.connect, old.connect, connect, connect].map((to) => to(cluster.addresses, PATIENT)),

@@ -15,9 +15,10 @@ import {
 import os from "node:os";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
+import { build } from "rolldown";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { variants } from "../../support/long.ts";
-import { buildProgram } from "../../support/processes/node-process.ts";
+import { buildProgram, programEnv } from "../../support/processes/node-process.ts";
 
 const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
 
@@ -82,7 +83,7 @@ function oldestMajor(range = "0"): number {
 }
 
 function run(command: string, args: readonly string[], folder: string): string {
-  const env = { ...process.env, NO_COLOR: "1", HOLDFAST_SKIP_BUILD: "" };
+  const env = { ...programEnv(), NO_COLOR: "1", HOLDFAST_SKIP_BUILD: "" };
   return execFileSync(command, args, { cwd: folder, encoding: "utf8", env, stdio: ["ignore", "pipe", "pipe"] });
 }
 
@@ -154,7 +155,11 @@ test("both commands run where there is nothing to build with, and say how to sta
 
 test("errors name the commands of the package", () => {
   const refusal = (file: string, ...words: string[]): string =>
-    spawnSync(process.execPath, [path.join(installed, file), ...words], { cwd: project, encoding: "utf8" }).stderr;
+    spawnSync(process.execPath, [path.join(installed, file), ...words], {
+      cwd: project,
+      encoding: "utf8",
+      env: { ...programEnv(), HOLDFAST_SKIP_BUILD: "" },
+    }).stderr;
   expect(refusal("runtime", "down", "now")).toMatch(/^holdfast: .*npx holdfast down --help/);
   expect(refusal("node_server")).toMatch(/^holdfast-node: .*npx holdfast-node 5001/);
   expect(refusal("node_server", "0", "--data-dir", "package.json")).toMatch(/^holdfast-node: /m);
@@ -223,23 +228,18 @@ test.each(CLIENTS)("the client library of %s is also CommonJS, for Jest and old 
   expect(said).toBe("false\ntrue BAD_REQUEST\n");
 });
 
-test.each(CLIENTS)("the client library of %s fits into one file, which needs no packages", (name) => {
+test.each(CLIENTS)("the client library of %s fits into one file, which needs no packages", async (name) => {
   const text = `import { connect } from "${name}";
     import { KeyvStore } from "${name}/keyv";
     connect("nowhere").catch((error) => console.log(error.code, typeof KeyvStore));`;
   writeFileSync(path.join(project, "bundled.mjs"), text);
-  const bundler = path.join(ROOT, "node_modules", "rolldown", "bin", "cli.mjs"); // that of vitest
   for (const [format, file] of [
     ["esm", "alone.mjs"],
     ["cjs", "alone.cjs"],
   ] as const) {
     const alone = mkdtempSync(path.join(os.tmpdir(), "holdfast-bundle-"));
     const output = path.join(alone, file);
-    run(
-      process.execPath,
-      [bundler, "bundled.mjs", "--platform", "node", "--format", format, "--file", output],
-      project,
-    );
+    await build({ cwd: project, input: "bundled.mjs", platform: "node", output: { format, file: output } });
     expect(run(process.execPath, [output], alone)).toBe("BAD_REQUEST function\n");
     rmSync(alone, { recursive: true });
   }

@@ -6,19 +6,24 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { withBackend } from "bullmq";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
 import { open } from "../../../coordinator/embedded/embedded.ts";
-import { startCluster } from "../../support/test-cluster.ts";
+import { RedisServer } from "../../../coordinator/redis/server.ts";
+import type { TestCluster } from "../../../coordinator/testing/cluster.ts";
 import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
 import { connect, type Entry, type KvClient } from "../../../shared/client/client.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
+import { NO_SECURITY } from "../../../shared/net/security.ts";
 import { backupNames, restored } from "../../coordinator/backup/backup-folders.ts";
+import { operatorOf } from "../../coordinator/redis/apps/shared-port.ts";
 import { ask } from "../../coordinator/redis/talk.ts";
-import { PATIENT } from "../../support/patient.ts";
+import { runWords } from "../../coordinator/shell/run-shell.ts";
+import { PATIENT, PATIENT_FLAGS } from "../../support/patient.ts";
 import { until } from "../../support/polling.ts";
 import { freePort, listenOn } from "../../support/ports.ts";
 import { buildProgram, killNodes, startProgram } from "../../support/processes/node-process.ts";
+import { startCluster } from "../../support/test-cluster.ts";
 
 const FIXTURES = path.join(import.meta.dirname, "../../fixtures");
 const RELEASES = fs.readdirSync(FIXTURES).filter((name) => name.startsWith("release-"));
@@ -68,14 +73,18 @@ describe.each(RELEASES)("%s", (release) => {
   });
   afterAll(() => fs.rmSync(folder, { recursive: true, force: true }));
 
+  async function restore(cluster: TestCluster, at: string): Promise<unknown> {
+    const words = ["restore", path.join(folder, "backup"), "--at", at, "--json"];
+    const { status, output, errors } = await runWords(words, { connect: () => operatorOf(cluster) });
+    expect(status, output + errors).toBe(0);
+    return JSON.parse(output);
+  }
+
   test("the backup restores the exact state of each hour, forwards and backwards", async () => {
     await using cluster = await startCluster();
     const kv = await cluster.connect(PATIENT);
     for (const { at, entries } of [...expected.backup, ...expected.backup.slice(0, 1)]) {
-      const args = ["restore", "backup", "--at", at, "--json", "--connect", cluster.addresses.join()];
-      const { code, stdout, stderr } = await startProgram("runtime", args, folder).ended;
-      expect(code, stderr).toBe(0);
-      expect(JSON.parse(stdout)).toMatchObject({ status: "ok", at });
+      expect(await restore(cluster, at)).toMatchObject({ status: "ok", at });
       expect(withoutVersions(await entriesOf(kv))).toEqual(withoutVersions(unexpired(entries)));
     }
   });
@@ -96,9 +105,7 @@ describe.each(RELEASES)("%s", (release) => {
   if (tokens)
     test("the backup restores the applications and streams", async () => {
       await using cluster = await startCluster();
-      const args = ["restore", "backup", "--at", "now", "--connect", cluster.addresses.join()];
-      const { code, stderr } = await startProgram("runtime", args, folder).ended;
-      expect(code, stderr).toBe(0);
+      await restore(cluster, "now");
       await expectApplications(cluster.addresses.join(), tokens);
       await expectStreams(await cluster.connect(PATIENT), 6);
     });
@@ -160,9 +167,9 @@ describe.each(RELEASES)("%s", (release) => {
         "--no-http",
         "--cluster-file",
         "cluster/cluster.json",
+        ...PATIENT_FLAGS,
       );
       kv = await connect(address, PATIENT);
-      await start("runtime", "redis", "--port", ports.redis, "--no-http", "--connect", address);
     });
     afterAll(async () => {
       await (kv as KvClient | undefined)?.close(); // the start may have failed
@@ -207,6 +214,14 @@ describe.each(RELEASES)("%s", (release) => {
 
     test("have the Redis collections", async () => {
       const reads = ["HGETALL hash", "SMEMBERS set", "ZRANGE zset 0 -1 WITHSCORES", "RPUSH list d", "LRANGE list 0 -1"];
+      const server = await RedisServer.start({
+        host: "127.0.0.1",
+        port: ports.redis,
+        kv,
+        security: NO_SECURITY,
+        log: () => {},
+      });
+      onTestFinished(() => server.stop());
       expect(await ask(ports.redis, ...reads)).toEqual([
         ["a", "1", "b", "2", "c", "3"],
         ["x", "y"],

@@ -1,7 +1,5 @@
 // The column `since` of the table of operations, against the previous release: the column marks all
 // that this release lacks, and a client does not send it to its leader.
-import path from "node:path";
-import { pathToFileURL } from "node:url";
 import { afterEach, describe, expect, onTestFinished, test } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
 import * as limits from "../../../shared/limits.ts";
@@ -10,7 +8,7 @@ import { REVISION } from "../../../shared/protocol/version.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { closeEverything } from "../../support/processes/cluster-checks.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
-import { buildRelease, hasReleases, PREVIOUS_RELEASE } from "../../support/processes/release.ts";
+import { buildRelease, hasReleases, importOf, PREVIOUS_RELEASE } from "../../support/processes/release.ts";
 
 type Table = Readonly<Record<string, OperationSpec>>;
 
@@ -23,8 +21,8 @@ const LIMITS_OF_TYPES = [
 
 afterEach(() => closeEverything());
 
-async function previous<Module>(file: string): Promise<Module> {
-  return (await import(pathToFileURL(path.join(buildRelease(PREVIOUS_RELEASE), "dist/shared", file)).href)) as Module;
+function previous<Module>(file: string): Promise<Module> {
+  return importOf(buildRelease(PREVIOUS_RELEASE), `shared/${file}`);
 }
 
 /** The operations and fields that are new, or take more, and are not marked. */

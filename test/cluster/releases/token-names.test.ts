@@ -9,7 +9,7 @@ import { connect } from "../../../shared/client/client.ts";
 import { NO_SECURITY } from "../../../shared/net/security.ts";
 import { servePort } from "../../coordinator/redis/apps/shared-port.ts";
 import { ask } from "../../coordinator/redis/talk.ts";
-import { PATIENT } from "../../support/patient.ts";
+import { PATIENT, PATIENT_FLAGS } from "../../support/patient.ts";
 import { soon } from "../../support/polling.ts";
 import { freePort } from "../../support/ports.ts";
 import { startProgram } from "../../support/processes/node-process.ts";
@@ -30,7 +30,8 @@ test("such an admin token starts every server, and opens every port", async () =
   const start = (program: "runtime" | "node_server", ...args: (string | number)[]) =>
     startProgram(program, [...args.map(String), "--token-file", "token"], folder);
   await start("node_server", node, "--id", "A", "--data-dir", "A").ready;
-  await start("runtime", "serve", "--port", port, "--http", http, "--cluster-file", "cluster.json").ready;
+  await start("runtime", "serve", "--port", port, "--http", http, "--cluster-file", "cluster.json", ...PATIENT_FLAGS)
+    .ready;
   const added = await start("runtime", "addnode", "A", `127.0.0.1:${node}`, "--connect", address).ended;
   expect(added.code, added.stderr).toBe(0);
   await start("runtime", "redis", "--port", redis, "--no-http", "--connect", address).ready;

@@ -1,8 +1,8 @@
 // Every new process refuses the servers of a release before the previous one, and says what to do.
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
-import { monotonicMs } from "../../../shared/process/clock.ts";
 import { variants } from "../../support/long.ts";
+import { PATIENT } from "../../support/patient.ts";
 import { soon, until } from "../../support/polling.ts";
 import { freePort } from "../../support/ports.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
@@ -11,8 +11,6 @@ import { buildRelease, hasReleases, PREVIOUS_RELEASE, RELEASES } from "../../sup
 
 const ADVICE = "too old for this one: stop all servers, and start them with the new version";
 const REFUSAL = { code: "UNSUPPORTED_PROTOCOL", outcome: "failed", message: expect.stringContaining(ADVICE) };
-/** A client that searched on would wait this long. */
-const timeoutMs = 60_000;
 const TOO_OLD = Object.values(RELEASES).filter((commit) => commit !== PREVIOUS_RELEASE);
 
 describe.skipIf(!hasReleases()).each(variants([RELEASES.sixth], TOO_OLD, 2))("servers of %s", (commit) => {
@@ -37,10 +35,9 @@ describe.skipIf(!hasReleases()).each(variants([RELEASES.sixth], TOO_OLD, 2))("se
   afterAll(() => cluster.close());
 
   test("the client library is refused at once, also through a node", async () => {
-    const startedAtMs = monotonicMs();
+    // A client that searched on would never return.
     for (const address of [cluster.address, cluster.addressOf("A")])
-      await expect(connect(address, { timeoutMs })).rejects.toMatchObject(REFUSAL);
-    expect(monotonicMs() - startedAtMs).toBeLessThan(timeoutMs / 2);
+      await expect(connect(address, { ...PATIENT, connectTimeoutMs: Infinity })).rejects.toMatchObject(REFUSAL);
   });
 
   test.each([

@@ -58,18 +58,18 @@ test.skipIf(!hasHistory || !HAS_PACKAGES)("the examples of each release's adapte
   expect(compile(examples((page) => ADAPTER_PAGES.includes(page)))).toBe("");
 });
 
-/** By release, page and line. */
+/** By the first release that has it, page and line. */
 function examples(isWanted: (page: string) => boolean): Record<string, string> {
   const git = (...args: string[]): string => execFileSync("git", args, { cwd: ROOT, encoding: "utf8" });
-  const found: Record<string, string> = {};
+  const names = new Map<string, string>();
   for (const commit of Object.values(RELEASES)) {
     const files = git("grep", "-l", "^```ts", commit, "--", "README.md", "docs").trim().split("\n");
     for (const page of files.map((file) => file.slice(commit.length + 1)).filter(isWanted))
       for (const { language, text, line } of codeBlocks({ path: page, text: git("show", `${commit}:${page}`) }))
-        if (language === "ts") found[`${commit}-${path.basename(page, ".md")}-${line}`] = text;
+        if (language === "ts" && !names.has(text)) names.set(text, `${commit}-${path.basename(page, ".md")}-${line}`);
   }
-  expect(Object.keys(found).length).toBeGreaterThan(10);
-  return found;
+  expect(names.size).toBeGreaterThan(10);
+  return Object.fromEntries([...names].map(([text, name]) => [name, text]));
 }
 
 /** @returns the compiler's errors */

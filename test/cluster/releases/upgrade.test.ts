@@ -1,32 +1,30 @@
 // Yesterday's programs and data work with today's cluster. Earlier releases are built from the
 // history of the repository.
-import { execFile, spawnSync } from "node:child_process";
+import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
-import { promisify } from "node:util";
 import { afterEach, beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
-import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
+import { RedisServer } from "../../../coordinator/redis/server.ts";
 import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
 import { connect as connectToday } from "../../../shared/client/client.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
+import { NO_SECURITY } from "../../../shared/net/security.ts";
 import { ask } from "../../coordinator/redis/talk.ts";
-import { PATIENT } from "../../support/patient.ts";
+import { PATIENT, PATIENT_FLAGS } from "../../support/patient.ts";
 import { soon, until } from "../../support/polling.ts";
-import { freePort } from "../../support/ports.ts";
+import { freePort, freePortRange } from "../../support/ports.ts";
 import { closeEverything, expectKept, loadOn } from "../../support/processes/cluster-checks.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import type { Load } from "../../support/load/load.ts";
 import { longTest, variants } from "../../support/long.ts";
-import { buildProgram, killProcess, startProgram } from "../../support/processes/node-process.ts";
+import { buildProgram, programEnv } from "../../support/processes/node-process.ts";
 import { buildRelease, clientOf, hasReleases, PREVIOUS_RELEASE, RELEASES } from "../../support/processes/release.ts";
-import { useUsualPorts } from "../../support/processes/usual-ports.ts";
 
 const TODAY = fileURLToPath(new URL("../../../", import.meta.url));
 /** Acknowledged operations between two steps of an upgrade. */
 const STRETCH = 100;
-const ATTEMPTS = 3;
 /** Clusters that these releases have created do not sort keys. */
 const UNSORTED = ["first", "second", "third"];
 
@@ -66,7 +64,6 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
   let folder = "";
   let ports: readonly string[] = [];
 
-  useUsualPorts();
   beforeEach(async () => {
     folder = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-upgrade-"));
     ports = ["--port", String(await freePort()), "--http", String(await freePort())];
@@ -78,8 +75,7 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
 
   /** Runs a command of a release to its end. */
   function runtime(release: string, args: readonly string[], input = ""): { out: string; err: string; status: number } {
-    const env = { ...process.env, HOLDFAST_SKIP_BUILD: "1" };
-    const options = { cwd: folder, input, env, encoding: "utf8" } as const;
+    const options = { cwd: folder, input, env: programEnv(), encoding: "utf8" } as const;
     const { stdout, stderr, status } = spawnSync(process.execPath, [path.join(release, "runtime"), ...args], options);
     return { out: stdout, err: stderr, status: status ?? -1 };
   }
@@ -98,7 +94,7 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
     const metrics = await (await read("/metrics")).text();
     const { paths, components } = (await (await read("/openapi.json")).json()) as Readonly<Record<string, unknown>>;
     return [
-      // Errors have the same fields everywhere, and sometimes a command times out.
+      // Errors have the same fields everywhere.
       ...answers.flatMap((answer, index) =>
         fieldsOf(answer, answer.status === "ok" ? `${COMMANDS[index]}: ` : "error: "),
       ),
@@ -118,6 +114,7 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
     ),
   )("data of the %s release is complete, and its programs find all fields that they know", async (name, commit) => {
     const old = buildRelease(commit);
+    // An old release has no option for the ports of its nodes. It takes the first free ones.
     const start = ["up", "--detach", "--nodes", "2", ...ports];
     expect(runtime(old, start)).toMatchObject({ status: 0 });
     const before = await surface(old);
@@ -126,34 +123,29 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
     expect(beside.err).toContain("type ./runtime down and then ./runtime up");
     expect(beside.status).toBe(commit === PREVIOUS_RELEASE ? 0 : 1);
     runtime(TODAY, ["down"]);
-    expect(runtime(TODAY, start)).toMatchObject({ status: 0 });
+    expect(runtime(TODAY, [...start, ...PATIENT_FLAGS, "--node-port", String(await freePortRange(2))])).toMatchObject({
+      status: 0,
+    });
     expect(runtime(TODAY, ["get", "apple"]).out).toBe("apple -> 124\n");
     if (UNSORTED.includes(name)) await expectUnsorted();
     else expect(runtime(TODAY, ["scan", "apple~", "--reverse"])).toMatchObject({ status: 0 });
 
-    let missing = before;
-    for (let attempt = 0; attempt < ATTEMPTS && missing.length > 0; attempt++) {
-      const fields = new Set(await surface(old));
-      missing = missing.filter((field) => !fields.has(field));
-    }
-    expect(missing).toEqual([]);
-    await useClient(old, name === "first" ? "connect" : "client");
+    const fields = new Set(await surface(old));
+    expect(before.filter((field) => !fields.has(field))).toEqual([]);
+    await useClient(old);
     await rollBack(old, start);
   });
 
   /** Moves the keys into an empty cluster of the release, as docs/upgrades.md says. */
   async function rollBack(release: string, start: readonly string[]): Promise<void> {
-    // Commands time out on a busy machine, and each of these can be repeated.
-    const succeed = (build: string, args: readonly string[]): Promise<void> =>
-      soon(() => {
-        const { status, err } = runtime(build, args);
-        expect(status, `${args[0]}: ${err}`).toBe(0);
-      });
-    await succeed(TODAY, ["export", "keys.ndjson"]);
+    // The release has no election timeout, so a stall makes its cluster unavailable.
+    const succeed = (args: readonly string[]): Promise<void> =>
+      soon(() => expect(runtime(release, args)).toMatchObject({ status: 0 }));
+    expect(runtime(TODAY, ["export", "keys.ndjson"])).toMatchObject({ status: 0 });
     runtime(TODAY, ["down"]);
     fs.renameSync(path.join(folder, "data"), path.join(folder, "upgraded"));
-    await succeed(release, start);
-    await succeed(release, ["import", "keys.ndjson", "--connect", `127.0.0.1:${ports[1]}`]);
+    await succeed(start);
+    await succeed(["import", "keys.ndjson", "--connect", `127.0.0.1:${ports[1]}`]);
     await soon(() => expect(runtime(release, ["get", "key:2"]).out).toBe("key:2 -> value of key:2\n"));
   }
 
@@ -168,8 +160,8 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
   }
 
   /** Uses the client library of a release as an application would. */
-  async function useClient(release: string, entry: string): Promise<void> {
-    const { connect } = await clientOf(release, entry);
+  async function useClient(release: string): Promise<void> {
+    const { connect } = await clientOf(release);
     const kv = await connect(`127.0.0.1:${ports[1]}`, PATIENT);
     const keys = Array.from({ length: 100 }, (_, index) => `key:${index}`);
     const written = await Promise.all(keys.map((key) => kv.put(key, `value of ${key}`)));
@@ -186,61 +178,6 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
     expect(scanned).toHaveLength(99);
     await kv.close();
   }
-});
-
-test.skipIf(!canBuild)("clients of earlier releases find partitioned keys", async () => {
-  const cluster = await ClusterProcess.start({ nodes: 1 });
-  const releases = Object.values(RELEASES).map(buildRelease);
-  const clients = await Promise.all([
-    connectToday(cluster.address, PATIENT),
-    ...releases.map(async (release, index) => {
-      const { connect } = await clientOf(release, index === 0 ? "connect" : "client");
-      return connect(cluster.address, PATIENT);
-    }),
-  ]);
-  const large = "large ".repeat(10_000);
-  for (const [number, writer] of clients.entries()) {
-    const keys = Array.from({ length: 20 }, (_, index) => `list:${index % 4}~${number}:${index}`);
-    await Promise.all(keys.map((key) => writer.put(key, key)));
-    await writer.put(`large~${number}`, large);
-    for (const reader of clients)
-      for (const consistency of ["quorum", "one"] as const) {
-        const found = await Promise.all(keys.map((key) => reader.get(key, { consistency })));
-        expect(found.map((entry) => entry?.text())).toEqual(keys);
-        expect((await reader.get(`large~${number}`, { consistency }))?.text() === large).toBe(true);
-      }
-  }
-  await Promise.all(clients.map((client) => client.close()));
-});
-
-test.skipIf(!canBuild)("a1b35d9 restores and imports a backup that this version has written", async () => {
-  const cluster = await ClusterProcess.start({ nodes: 1 });
-  const kv = await connectToday(cluster.address, PATIENT);
-  onTestFinished(() => kv.close());
-  const folder = path.join(cluster.folder, "backup");
-  const sink = new FolderSink(folder, Infinity, () => {});
-  await sink.open();
-  await sink.begin();
-  for (const key of ["full", "incremental"]) {
-    await sink.write([{ key, value: "1", version: "" }]);
-    await sink.mark("1.1-5f0c2a91");
-  }
-  await sink.close();
-
-  const runtime = path.join(buildRelease(RELEASES.fourth), "runtime");
-  const run = (...args: string[]) =>
-    promisify(execFile)(process.execPath, [runtime, ...args, "--connect", cluster.address]);
-  await run("restore", folder, "--at", new Date(Date.now() + 1_000).toISOString());
-  expect(await kv.delete("full")).toMatchObject({ found: true });
-  expect((await kv.get("incremental"))?.text()).toBe("1");
-  await run(
-    "import",
-    path.join(
-      folder,
-      fs.readdirSync(folder).find((name) => name.includes("whole"))!,
-    ),
-  );
-  expect((await kv.get("full"))?.text()).toBe("1");
 });
 
 test.skipIf(!canBuild)("a rolling upgrade from the previous release fails no request of any client", async () => {
@@ -330,15 +267,14 @@ async function expectNoneFailed(load: Load): Promise<void> {
 }
 
 async function useRedisPort(cluster: ClusterProcess): Promise<void> {
-  const port = await freePort();
-  const flags = ["--port", String(port), "--no-http", "--connect", cluster.address];
-  const program = startProgram("runtime", ["redis", ...flags], cluster.folder);
-  await program.ready;
+  await using kv = await connectToday(cluster.address, PATIENT);
+  const server = await RedisServer.start({ host: "127.0.0.1", port: 0, kv, security: NO_SECURITY, log: () => {} });
+  const port = Number(server.address.split(":")[1]);
   const done = await ask(port, "MSET r 1 s 2", "MULTI", "SELECT 1", "INCR r", "SELECT 0", "INCR r", "EXEC", "MGET r s");
   expect([done[0], ...done.slice(6)]).toEqual(["+OK", ["+OK", 1, "+OK", 2], ["2", "2"]]);
   const watched = await ask(port, "WATCH r", "MULTI", "INCR r", "EXEC", "MSETNX t 1 u 2", "PUBLISH news hi");
   expect(watched.slice(3)).toEqual([[3], 1, 0]);
-  await killProcess(program, "SIGTERM");
+  await server.stop();
 }
 
 /**
