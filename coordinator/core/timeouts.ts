@@ -15,6 +15,8 @@ export interface Timeouts {
   readonly electionMs: number;
   /** A leader that no majority has confirmed for this long holds new operations (C10). */
   readonly holdMs: number;
+  /** A handover waits this long for running operations. Then their outcome is unknown (V7). */
+  readonly drainMs: number;
   /** A silent node or voter is suspect. */
   readonly suspectMs: number;
   /** A leader without a majority refuses its clients (C10). A request to a node is given up. */
@@ -32,6 +34,7 @@ export function timeoutsOf(electionMs = ELECTION_TIMEOUT_MS_MIN): Timeouts {
   return {
     electionMs,
     holdMs: electionMs - HEARTBEAT_MS,
+    drainMs: electionMs - ELECTION_TIMEOUT_MS_MIN + HEARTBEAT_MS,
     suspectMs: electionMs + 500,
     lostMs: electionMs + 1_000,
     downMs: electionMs + 2_000,

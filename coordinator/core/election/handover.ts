@@ -3,7 +3,6 @@
 // over. If none does, it resumes.
 
 import { KvError } from "../../../shared/errors.ts";
-import { HEARTBEAT_MS } from "../../../shared/limits.ts";
 import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
 import { type Coroutine, Future, gather, run, sleep, wait } from "../coroutine.ts";
 import type { Epoch } from "../epoch.ts";
@@ -12,12 +11,11 @@ import type { Sequencer } from "../sequencer/sequencer.ts";
 import type { Timeouts } from "../timeouts.ts";
 import type { StandbyList } from "./standby-list.ts";
 
-const DRAIN_MS = HEARTBEAT_MS;
 const POLL_MS = 20;
 
 /** The longest that one attempt takes. */
-export function attemptMsMax({ suspectMs, electionMs }: Timeouts): number {
-  return suspectMs + DRAIN_MS + electionMs;
+export function attemptMsMax({ suspectMs, drainMs, electionMs }: Timeouts): number {
+  return suspectMs + drainMs + electionMs;
 }
 
 interface HandoverHost {
@@ -72,7 +70,7 @@ export class Handover {
   *#drainAndAsk(): Coroutine<string | undefined> {
     const { epoch, sequencer, standbys, ended, timeouts } = this.#host;
     this.#holdsOperations = true;
-    yield* wait(gather(epoch.timers, [sequencer.idle], DRAIN_MS, () => false));
+    yield* wait(gather(epoch.timers, [sequencer.idle], timeouts.drainMs, () => false));
     if (!epoch.leading.active()) return undefined;
     const asked = new Future<string | undefined>();
     asked.whenDone((address) => (this.#successor = address));

@@ -118,3 +118,14 @@ test("V7: stepdown waits for a standby that stalls below the timeout", () => {
   world.timers.after(5_000, () => standby.resume());
   expect(world.ask({ op: "stepdown" })).toMatchObject({ status: "ok", leader: SECOND });
 });
+
+test("V7: stepdown waits for a write that takes less than the timeout", () => {
+  const world = cluster();
+  const isWrite = (message: Message): boolean => JSON.stringify(message).includes(`"${PUT.key}"`);
+  world.network.intercept = ({ from, message }) => (from === FIRST && isWrite(message) ? 5_000 : undefined);
+  const answers: unknown[] = [];
+  world.request(PUT, ({ status, code }) => answers.push(code ?? status));
+  world.runFor(100);
+  expect(world.ask({ op: "stepdown" })).toMatchObject({ status: "ok", leader: SECOND });
+  expect(answers).toEqual(["ok"]);
+});
