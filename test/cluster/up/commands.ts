@@ -2,17 +2,24 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import fs from "node:fs";
+import path from "node:path";
 import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { afterEach } from "vitest";
+import { PATIENT_FLAGS } from "../../support/patient.ts";
 import { until } from "../../support/polling.ts";
+import { freePort, freePortRange } from "../../support/ports.ts";
 import { killNodes, programEnv } from "../../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
 
-export const RUNTIME = fileURLToPath(new URL("../../../runtime", import.meta.url));
-const LIMIT_MS = 60_000;
+export const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
+export const RUNTIME = path.join(ROOT, "runtime");
+/** The most that a test starts, with those that it adds. */
+const NODES_MAX = 5;
+/** Only a command that hangs takes this long. */
+const LIMIT_MS = 300_000;
 
-export interface Result {
+interface Result {
   readonly out: string;
   readonly err: string;
   readonly status: number | null;
@@ -23,6 +30,10 @@ interface Surroundings {
   /** Default: the folder of this test. */
   readonly cwd?: string;
   readonly env?: Readonly<Record<string, string>>;
+  /** A command that runs the program. */
+  readonly wrapper?: readonly string[];
+  /** The folder of another package. */
+  readonly build?: string;
 }
 
 /** For the top of a file: each test has a folder, in which no process outlives it. */
@@ -34,12 +45,22 @@ export function useProjects(): void {
   });
 }
 
+/** `up` on the ports that its directory remembers, or on the usual ones. */
+export const UP = ["up", ...PATIENT_FLAGS] as const;
+
+/** `up` on ports that no other test uses. Only its standby and the metrics take the next free ones. */
+export async function upOnOwnPorts(...words: readonly string[]): Promise<string[]> {
+  const ports = ["--port", await freePort(), "--node-port", await freePortRange(NODES_MAX)];
+  return ["up", ...words, ...ports.map(String), ...PATIENT_FLAGS];
+}
+
 /** Runs the command to its end. */
 export async function runtime(
   args: readonly string[],
-  { input, cwd = folder, env }: Surroundings = {},
+  { input, cwd = folder, env, wrapper = [], build = ROOT }: Surroundings = {},
 ): Promise<Result> {
-  const child = spawn(process.execPath, [RUNTIME, ...args], {
+  const [command = "", ...words] = [...wrapper, process.execPath, path.join(build, "runtime"), ...args];
+  const child = spawn(command, words, {
     cwd,
     timeout: LIMIT_MS,
     env: { ...programEnv(), ...env },
@@ -54,6 +75,19 @@ export function processes(): number[] {
   if (!fs.existsSync("/proc/self/cwd")) return [];
   const pids = fs.readdirSync("/proc").filter((name) => /^\d+$/.test(name));
   return pids.filter((pid) => unlessGone(() => fs.readlinkSync(`/proc/${pid}/cwd`))?.startsWith(folder)).map(Number);
+}
+
+/** The process of this test that has such an argument. */
+export function processWith(argument: string): number | undefined {
+  return processes().find((pid) => argumentsOf(pid).includes(argument));
+}
+
+export function argumentsOf(pid: number): string[] {
+  return unlessGone(() => fs.readFileSync(`/proc/${pid}/cmdline`, "utf8"))?.split("\0") ?? [];
+}
+
+export async function allEnded(): Promise<void> {
+  await until("the end of every process", () => processes().length === 0);
 }
 
 /** Like a power cut. */

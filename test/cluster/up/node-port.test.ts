@@ -4,13 +4,13 @@ import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { freePort, freePortRange, listenOn } from "../../support/ports.ts";
 import { folder } from "../../support/processes/own-folder.ts";
-import { runtime, useProjects } from "./commands.ts";
+import { runtime, UP, useProjects } from "./commands.ts";
 
 useProjects();
 
-/** The ports of the nodes that `up --detach` or `down` has named. */
+/** The ports of the nodes that `up --detach` or `show` has named. */
 function nodePorts(out: string): number[] {
-  return [...out.matchAll(/[A-Z] \(127\.0\.0\.1:(\d+)\)/g)].map(([, port]) => Number(port));
+  return [...out.matchAll(/[A-Z] \(127\.0\.0\.1:(\d+)/g)].map(([, port]) => Number(port));
 }
 
 test.each([
@@ -34,16 +34,17 @@ test("if the port of one node is taken, no node starts", async () => {
   expect(fs.existsSync(path.join(folder, "data/up/A"))).toBe(false);
 });
 
-test("nodes move to the named ports with their data, and keep them; a new node follows them", async () => {
-  const first = await freePortRange(4);
-  const up = ["up", "--no-http", "--port", String(await freePort())];
-  const begun = await runtime([...up, "--nodes", "2", "--node-port", String(first)], { input: "put k v all\nexit\n" });
+test("the ports are kept, a new node follows them, and nodes move to other ones with their data", async () => {
+  const first = await freePortRange(3);
+  const up = [...UP, "--no-http", "--port", String(await freePort())];
+  const begun = await runtime([...up, "--nodes", "1", "--node-port", String(first)], { input: "put k v\nexit\n" });
   expect(begun.status).toBe(0);
+  const grown = await runtime([...up, "--nodes", "2"], { input: "show\nexit\n" });
+  expect(nodePorts(grown.out)).toEqual([first, first + 1]);
   // A gets the address that B had.
-  const moved = await runtime([...up, "--node-port", String(first + 1)], { input: "get k all\nexit\n" });
-  expect(moved).toEqual({ out: "k -> v\n", err: "", status: 0 });
-  const grown = await runtime([...up, "--nodes", "3", "--detach"]);
-  expect(nodePorts(grown.out)).toEqual([first + 1, first + 2, first + 3]);
+  const moved = await runtime([...up, "--node-port", String(first + 1), "--detach"]);
+  expect(nodePorts(moved.out)).toEqual([first + 1, first + 2]);
+  expect(moved.err).toBe("");
   const again = await runtime([...up, "--node-port", String(first)], { input: "get k all\n" });
   expect(again.err).toContain(`To use --node-port ${first}, first ./runtime down.`);
   expect(again.out).toBe("k -> v\n");
