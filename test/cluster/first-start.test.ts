@@ -14,9 +14,9 @@ import { connect } from "../../shared/client/client.ts";
 import { openSession } from "../../shared/client/connection/session.ts";
 import type { NodeId } from "../../shared/model/record.ts";
 import { LONG } from "../support/long.ts";
-import { PATIENT } from "../support/patient.ts";
+import { PATIENT, PATIENT_FLAGS } from "../support/patient.ts";
 import { until } from "../support/polling.ts";
-import { freePort } from "../support/ports.ts";
+import { freePort, freePortRange } from "../support/ports.ts";
 import {
   killingAt,
   killingAtFirst,
@@ -26,12 +26,12 @@ import {
   wasKilled,
 } from "../support/processes/kill-points.ts";
 import { killNodes, killProcess, type NodeProcess, startProgram } from "../support/processes/node-process.ts";
-import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
-import { useUsualPorts } from "../support/processes/usual-ports.ts";
+import { folder } from "../support/processes/own-folder.ts";
 import { buildRelease, clientOf, hasReleases, RELEASES } from "../support/processes/release.ts";
 import { seededRandom } from "../support/random.ts";
 import { SEED } from "../support/seed.ts";
-import { expectThreeCopies, ROOT, runtime } from "./grow/project.ts";
+import { expectCopies } from "./grow/copies.ts";
+import { killAll, ROOT, runtime, useProjects } from "./up/commands.ts";
 
 const KILL_AT = new RegExp(process.env["KILL_AT"] ?? "");
 /**
@@ -42,8 +42,7 @@ const COVERED_ALONE = /\/table\b|log-\d|^(?!rename|link).*\.(?:new|tmp) |\/C\b|\
 const EVERY_KILL = process.env["KILLS"] === undefined ? {} : { timeout: 4 * 3_600_000 };
 const traceable = spawnSync("strace", ["-f", "-o", "/dev/null", "true"]).status === 0;
 
-useUsualPorts();
-useOwnFolders();
+useProjects();
 
 interface Run {
   /** A command in front of the program. */
@@ -58,14 +57,14 @@ interface Scenario {
   readonly except?: RegExp;
   /** Resolves when the first start is complete, or its process has ended. */
   first(run: Run): Promise<NodeProcess>;
-  /** Starts again, and checks that it works. */
-  next(): Promise<void>;
+  /** Starts again, and checks that it works. @param build That of the first start. */
+  next(build: string): Promise<void>;
 }
 
 const UNTRACED: Run = { wrapper: [], build: ROOT };
-const [nodePort, coordinatorPort] = [await freePort(), await freePort()];
+const [nodePort, coordinatorPort] = [await freePortRange(3), await freePort()];
 const COORDINATOR = `127.0.0.1:${coordinatorPort}`;
-const UP = ["up", "--nodes", "3", "--no-http", "--port", String(coordinatorPort)];
+const PORT_FLAGS = ["--no-http", "--port", String(coordinatorPort)];
 
 async function started(program: NodeProcess): Promise<NodeProcess> {
   await Promise.allSettled([program.ready]);
@@ -78,7 +77,7 @@ function startNode({ wrapper, build }: Run): NodeProcess {
 }
 
 function startCoordinator({ wrapper, build }: Run, ...words: string[]): NodeProcess {
-  const args = ["serve", "--no-http", "--port", String(coordinatorPort), ...words];
+  const args = ["serve", ...PORT_FLAGS, ...(build === ROOT ? PATIENT_FLAGS : []), ...words];
   return startProgram("runtime", args, folder, wrapper, build);
 }
 
@@ -105,26 +104,34 @@ async function restartBoth(): Promise<void> {
   await killNodes();
   await startNode(UNTRACED).ready;
   await startCoordinator(UNTRACED, "--create", "--join", `127.0.0.1:${nodePort}`).ready;
-  await until("a write", () => putAndGet().catch(() => undefined));
+  await until("the node to join", async () => {
+    await using session = await openSession(COORDINATOR, PATIENT);
+    return session.hello.role === "leader";
+  });
   expect(await putAndGet()).toBe(true);
 }
 
-function startUp({ wrapper, build }: Run, ...words: string[]): Promise<NodeProcess> {
-  return started(startProgram("runtime", [...UP, ...words], folder, wrapper, build));
+/** An earlier release lacks two options, so its nodes take the usual ports, or the next free ones. */
+function upArguments(build: string, nodes: number): string[] {
+  const own = build === ROOT ? ["--node-port", String(nodePort), ...PATIENT_FLAGS] : [];
+  return ["up", ...PORT_FLAGS, "--nodes", String(nodes), ...own];
 }
 
-/** @param apple What the store had before. */
-async function restartUp(words: readonly string[], apple?: string): Promise<void> {
-  try {
-    const { status, err } = runtime([...UP, ...words, "--detach"]);
-    expect(status, err).toBe(0);
-    await expectThreeCopies();
-    expect(await putAndGet()).toBe(true);
-    await using kv = await connect([COORDINATOR], PATIENT);
-    expect((await kv.get("apple"))?.text()).toBe(apple);
-  } finally {
-    runtime(["down"]);
-  }
+function startUp({ wrapper, build }: Run, nodes: number, ...words: string[]): Promise<NodeProcess> {
+  return started(startProgram("runtime", [...upArguments(build, nodes), ...words], folder, wrapper, build));
+}
+
+/**
+ * @param build That of the first start.
+ * @param apple What the store had before.
+ */
+async function restartUp(build: string, nodes: 2 | 3, words: readonly string[] = [], apple?: string): Promise<void> {
+  const { status, err } = await runtime([...upArguments(build, nodes), ...words, ...PATIENT_FLAGS, "--detach"]);
+  expect(status, err).toBe(0);
+  await expectCopies(nodes);
+  expect(await putAndGet()).toBe(true);
+  await using kv = await connect([COORDINATOR], PATIENT);
+  expect((await kv.get("apple"))?.text()).toBe(apple);
 }
 
 async function putApple(): Promise<void> {
@@ -132,12 +139,14 @@ async function putApple(): Promise<void> {
   await kv.put("apple", "1");
 }
 
-const FIRST_UP: Scenario = {
-  sample: 1,
-  except: COVERED_ALONE,
-  first: (run) => startUp(run),
-  next: () => restartUp([]),
-};
+function firstUp(nodes: 2 | 3): Scenario {
+  return {
+    sample: 1,
+    except: COVERED_ALONE,
+    first: (run) => startUp(run, nodes),
+    next: (build) => restartUp(build, nodes),
+  };
+}
 
 const SCENARIOS: Readonly<Record<string, Scenario>> = {
   open: {
@@ -164,20 +173,20 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
     first: (run) => joined(run, startCoordinator(run), () => startNode({ ...run, wrapper: [] })),
     next: restartBoth,
   },
-  "up --nodes 3": FIRST_UP,
+  up: firstUp(LONG ? 3 : 2),
   "up --nodes 3 on a store": {
     sample: 1,
     except: COVERED_ALONE,
     async first(run) {
       await putApple();
-      return await startUp(run, "store");
+      return await startUp(run, 3, "store");
     },
-    next: () => restartUp(["store"], "1"),
+    next: (build) => restartUp(build, 3, ["store"], "1"),
   },
 };
 
 async function clearFolder(): Promise<void> {
-  await killNodes();
+  await killAll();
   for (const name of fs.readdirSync(folder)) fs.rmSync(path.join(folder, name), { recursive: true });
 }
 
@@ -205,7 +214,7 @@ async function killAndRestart(scenario: Scenario, build: string): Promise<void> 
     if (kills >= wanted) break;
     const trace = await traceOf(scenario, build, (file) => killingAt(point, fs.realpathSync(folder), file));
     if (wasKilled(trace)) kills++;
-    const failure = await scenario.next().catch((error: unknown) => error);
+    const failure = await scenario.next(build).catch((error: unknown) => error);
     expect.soft(failure, `after a kill at ${textOf(point)}`).toBeUndefined();
   }
   console.log(`killed at ${kills} of ${points.length} calls`);
@@ -214,22 +223,22 @@ async function killAndRestart(scenario: Scenario, build: string): Promise<void> 
 
 test.runIf(traceable)("`up` resumes if only its first node knows the new cluster", async () => {
   const beforeClusterFile = (trace: string): string[] => killingAtFirst(["link", "linkat"], trace);
-  expect(wasKilled(await traceOf(FIRST_UP, ROOT, beforeClusterFile))).toBe(true);
+  expect(wasKilled(await traceOf(firstUp(2), ROOT, beforeClusterFile))).toBe(true);
   expect(fs.existsSync(path.join(folder, "data/up/cluster.json"))).toBe(false);
-  await FIRST_UP.next();
+  await restartUp(ROOT, 2);
 });
 
 test("`up` finishes adding a node that has the cluster's id, but is no member yet", async () => {
-  const first = await startUp(UNTRACED);
-  expect(runtime(["removenode", "C"]).status).toBe(0);
+  const first = await startUp(UNTRACED, 2);
+  expect((await runtime(["removenode", "B"])).status).toBe(0);
   await killProcess(first, "SIGTERM");
-  const withoutC = await startUp(UNTRACED);
-  await expect.poll(() => withoutC.said()).toContain("Node C was removed from the cluster");
-  await using session = await openSession(COORDINATOR);
-  const addition = { op: "addnode", node: "C" as NodeId, address: "127.0.0.1:5003" } as const;
+  const withoutB = await startUp(UNTRACED, 2);
+  await expect.poll(() => withoutB.said()).toContain("Node B was removed from the cluster");
+  await using session = await openSession(COORDINATOR, PATIENT);
+  const addition = { op: "addnode", node: "B" as NodeId, address: `127.0.0.1:${nodePort + 1}` } as const;
   await new Promise((queued, failed) => void session.call(addition, queued).catch(failed));
-  await killProcess(withoutC);
-  await FIRST_UP.next();
+  await killProcess(withoutB);
+  await restartUp(ROOT, 2);
 });
 
 const scenarios = Object.entries(SCENARIOS).filter(([name]) => LONG || name !== "up --nodes 3 on a store");

@@ -14,7 +14,7 @@ import { startProgram } from "../../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
 import { seededRandom } from "../../support/random.ts";
 import { SEED } from "../../support/seed.ts";
-import { runtime } from "../grow/project.ts";
+import { runtime } from "../up/commands.ts";
 
 const KEYS = Array.from({ length: 400 }, (_, number) => `key ${number}`);
 const KILLS = Number(process.env["KILLS"] ?? (LONG ? 8 : 2));
@@ -31,7 +31,7 @@ async function createStore(): Promise<void> {
   const kv = await open(store(), PATIENT);
   await kv.putMany(KEYS.map((key) => [key, valueOf(key)]));
   await kv.close();
-  expect(runtime(["compact", "data"])).toMatchObject({ status: 0, out: expect.stringContaining(" -> ") });
+  expect(await runtime(["compact", "data"])).toMatchObject({ status: 0, out: expect.stringContaining(" -> ") });
   fs.rmSync(path.join(node(), "table", "scrub"));
 }
 
@@ -53,7 +53,7 @@ async function readAll(): Promise<{ readonly absent: string[]; readonly damaged:
 test("a flipped bit costs one key, which a put or a delete replaces", async () => {
   await createStore();
   for (const key of ["key 7", "key 8"]) flipBitIn(node(), `<${key}>`);
-  const { status, out } = runtime(["verify", "data", "--json"]);
+  const { status, out } = await runtime(["verify", "data", "--json"]);
   expect([status, JSON.parse(out)]).toMatchObject([
     1,
     { nodes: [{ result: "damaged", damage: expect.stringContaining('"key 7"') }] },
@@ -64,7 +64,7 @@ test("a flipped bit costs one key, which a put or a delete replaces", async () =
   await kv.delete("key 8", { found: false });
   await kv.close();
   expect(await readAll()).toEqual({ absent: ["key 8"], damaged: [] });
-  expect(runtime(["verify", "data"])).toMatchObject({ status: 0, out: expect.stringContaining(": intact") });
+  expect(await runtime(["verify", "data"])).toMatchObject({ status: 0, out: expect.stringContaining(": intact") });
 });
 
 test("salvage keeps all that a lost page has not held, and counts the rest", async () => {
@@ -76,8 +76,8 @@ test("salvage keeps all that a lost page has not held, and counts the rest", asy
     has7: true,
     isFew: true,
   });
-  expect(runtime(["compact", "data"])).toMatchObject({ status: 3, err: expect.stringContaining("--salvage") });
-  const { status, out } = runtime(["compact", "data", "--salvage"]);
+  expect(await runtime(["compact", "data"])).toMatchObject({ status: 3, err: expect.stringContaining("--salvage") });
+  const { status, out } = await runtime(["compact", "data", "--salvage"]);
   expect([status, out]).toEqual([0, expect.stringContaining(`Lost: ${damaged.length} keys`)]);
   expect(await readAll()).toEqual({ absent: damaged, damaged: [] });
   expect(fs.existsSync(path.join(node(), "before-salvage-1.mdb"))).toBe(true);
@@ -88,7 +88,7 @@ longTest("open gives back the space of a few large values that an idle store has
   let kv = await open(store(), PATIENT);
   await kv.putMany(large.map((key) => [key, "v".repeat(400_000)]));
   await kv.close();
-  runtime(["compact", "data"]);
+  await runtime(["compact", "data"]);
   const { size } = fs.statSync(tableFile(node()));
   const stateCopy = (): string => fs.readFileSync(path.join(node(), "table", "state"), "utf8");
   kv = await open(store(), PATIENT);
@@ -104,8 +104,8 @@ test("both commands refuse an open store, and a directory without data", async (
   await using _kv = await open(store(), PATIENT);
   fs.mkdirSync(path.join(folder, "empty"));
   for (const command of ["verify", "compact"]) {
-    expect(runtime([command, "data"]).err).toContain("stop it first");
-    expect(runtime([command, "empty"])).toMatchObject({
+    expect((await runtime([command, "data"])).err).toContain("stop it first");
+    expect(await runtime([command, "empty"])).toMatchObject({
       status: 2,
       err: expect.stringContaining("no data of Holdfast"),
     });

@@ -4,35 +4,27 @@ import { type ChildProcess, execFileSync, spawn, spawnSync } from "node:child_pr
 import { once } from "node:events";
 import fs from "node:fs";
 import path from "node:path";
-import { afterEach, expect, test } from "vitest";
+import { expect, test } from "vitest";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
-import { readClusterFile } from "../../../shared/client/connection/cluster-file.ts";
 import { HAS_PACKAGES, PACKAGES } from "../../clients/packages.ts";
 import { LONG } from "../../support/long.ts";
 import { PATIENT } from "../../support/patient.ts";
-import { killProcess, startProgram } from "../../support/processes/node-process.ts";
-import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
-import { useUsualPorts } from "../../support/processes/usual-ports.ts";
-import { expectThreeCopies, ROOT, runtime } from "./project.ts";
+import { killProcess, programEnv, startProgram } from "../../support/processes/node-process.ts";
+import { folder } from "../../support/processes/own-folder.ts";
+import { ROOT, runtime, upOnOwnPorts, useProjects } from "../up/commands.ts";
+import { addressesOfUp, expectCopies } from "./copies.ts";
 
 const SOURCE = fs.readFileSync(new URL("shop.mjs", import.meta.url), "utf8");
 const GROWN_SOURCE = SOURCE.replace('{ open } from "holdfast/embedded"', '{ connect } from "holdfast"').replace(
   'open("./data", ',
   "connect(",
 );
-const GROW = ["up", "--nodes", "3", "--no-http"];
+const GROW = await upOnOwnPorts("--nodes", "3", "--no-http");
 const CUSTOMERS = 8;
 const ORDERS_PER_RUN = LONG ? 200 : 40;
 const KILLS = LONG ? 3 : 1;
 
-const shops: ChildProcess[] = [];
-
-useUsualPorts();
-useOwnFolders();
-afterEach(() => {
-  for (const shop of shops.splice(0)) shop.kill("SIGKILL");
-  runtime(["down"]);
-});
+useProjects();
 
 /** The long form installs the packed package, and the short one links this build. */
 function install(): string {
@@ -59,8 +51,11 @@ interface Shop {
 
 async function startShop(source: string): Promise<Shop> {
   fs.writeFileSync(path.join(folder, "shop.mjs"), source);
-  const child = spawn(process.execPath, ["shop.mjs"], { cwd: folder, stdio: ["ignore", "pipe", "pipe"] });
-  shops.push(child);
+  const child = spawn(process.execPath, ["shop.mjs"], {
+    cwd: folder,
+    env: programEnv(),
+    stdio: ["ignore", "pipe", "pipe"],
+  });
   let said = "";
   child.stderr.on("data", (text) => (said += String(text)));
   const port = await new Promise<number>((resolve, reject) => {
@@ -119,8 +114,8 @@ async function growWithKill(build: string): Promise<void> {
   const interrupted = startProgram("runtime", GROW, folder, [], build);
   await expect.poll(interrupted.said, { interval: 5 }).toMatch(/^Growing the store to 3 nodes\.[^]*^addnode B: /m);
   await killProcess(interrupted);
-  expect(runtime([...GROW, "--detach"], { build })).toMatchObject({ status: 0 });
-  await expectThreeCopies(build);
+  expect(await runtime([...GROW, "--detach"], { build })).toMatchObject({ status: 0 });
+  await expectCopies(3);
 }
 
 /** @returns the version of each key, by the text after the prefix */
@@ -156,7 +151,7 @@ test.skipIf(!HAS_PACKAGES)("a web shop keeps its sessions, jobs, messages and ve
   const customers = Array.from({ length: CUSTOMERS }, (_, index) => new Customer(`c${index}`));
   let shop = await startShop(SOURCE);
   const { cursor } = (await (await fetch(`${shop.url}/cursor`)).json()) as { readonly cursor: string };
-  const refused = runtime(GROW, { build });
+  const refused = await runtime(GROW, { build });
   expect(refused).toMatchObject({ err: expect.stringContaining(`an application (pid ${shop.child.pid})`), status: 1 });
   for (let kills = 1; kills <= KILLS; kills++) {
     await killUnderLoad(shop, customers);
@@ -168,8 +163,7 @@ test.skipIf(!HAS_PACKAGES)("a web shop keeps its sessions, jobs, messages and ve
   shop = await startShop(GROWN_SOURCE);
   for (const customer of customers) await customer.expectSession(shop);
   for (const customer of customers) await customer.order(shop);
-  const { addresses = [] } = readClusterFile(path.join(folder, "data/up/cluster.json")) ?? {};
-  await using kv = await connect([...addresses], PATIENT);
+  await using kv = await connect(addressesOfUp(), PATIENT);
   await expectNothingLost(kv, customers, cursor);
 
   const git = (...words: string[]): string => spawnSync("git", words, { cwd: folder, encoding: "utf8" }).stdout;

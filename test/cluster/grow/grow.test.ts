@@ -1,30 +1,28 @@
 // `./runtime up --nodes 3` on the store of `open`: with kills at random moments, and back again.
-// application.test.ts has the short form.
 import fs from "node:fs";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { afterEach, expect } from "vitest";
+import { expect, test } from "vitest";
 import { open } from "../../../coordinator/embedded/embedded.ts";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
-import { readClusterFile } from "../../../shared/client/connection/cluster-file.ts";
 import { childrenOf } from "../../bench/systems/process-figures.ts";
-import { longTest } from "../../support/long.ts";
-import { PATIENT } from "../../support/patient.ts";
+import { LONG, longTest } from "../../support/long.ts";
+import { PATIENT, PATIENT_FLAGS } from "../../support/patient.ts";
 import { freePort } from "../../support/ports.ts";
 import { killProcess, startNode, startProgram } from "../../support/processes/node-process.ts";
-import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
-import { useUsualPorts } from "../../support/processes/usual-ports.ts";
+import { folder } from "../../support/processes/own-folder.ts";
 import { seededRandom } from "../../support/random.ts";
 import { SEED } from "../../support/seed.ts";
-import { expectThreeCopies, runtime } from "./project.ts";
+import { runtime, upOnOwnPorts, useProjects } from "../up/commands.ts";
+import { addressesOfUp, expectCopies } from "./copies.ts";
 
 const ROUNDS = Number(process.env["GROW_ROUNDS"] ?? 1);
-const KILLS = 5;
-const GROW = ["up", "store", "--nodes", "3", "--no-http"];
+const KILLS = LONG ? 5 : 1;
+const KEYS = LONG ? 20_000 : 1_000;
+const UP = await upOnOwnPorts("--no-http");
+const GROW = ["up", "store", ...UP.slice(1), "--nodes", "3"];
 
-useUsualPorts();
-useOwnFolders();
-afterEach(() => void runtime(["down"]));
+useProjects();
 
 const inFolder = (name: string): string => path.join(folder, name);
 
@@ -46,8 +44,7 @@ async function contents(kv: KvClient): Promise<string[]> {
 }
 
 async function contentsOfCluster(): Promise<string[]> {
-  const { addresses = [] } = readClusterFile(inFolder("data/up/cluster.json")) ?? {};
-  await using kv = await connect([...addresses], PATIENT);
+  await using kv = await connect(addressesOfUp(), PATIENT);
   return await contents(kv);
 }
 
@@ -55,7 +52,7 @@ function killIfRunning(pid: number): void {
   try {
     process.kill(pid, "SIGKILL");
   } catch {
-    // A node that has lost the race for its port ends by itself.
+    // It has just ended.
   }
 }
 
@@ -75,66 +72,66 @@ async function interruptGrowth(random: () => number): Promise<void> {
 }
 
 for (let seed = SEED; seed < SEED + ROUNDS; seed++)
-  longTest(
-    `a growth that is killed again and again ends with three copies of each key and version (seed ${seed})`,
-    async () => {
-      const random = seededRandom(seed);
-      const written = await fill("store", 20_000);
-      for (let kills = 0; kills < KILLS; kills++) await interruptGrowth(random);
-      expect(runtime([...GROW, "--detach"])).toMatchObject({ status: 0 });
-      await expectThreeCopies();
-      await expect(open(inFolder("store"))).rejects.toThrow("use connect()");
-      // The two new nodes have everything.
-      runtime(["down"]);
-      fs.rmSync(inFolder("store/up/A"), { recursive: true });
-      await expect(open(inFolder("store"))).rejects.toThrow("use connect()");
-      expect(runtime(["up", "--no-http", "--detach"])).toMatchObject({ status: 0 });
-      expect(await contentsOfCluster()).toEqual(written);
-    },
-  );
+  test(`a growth that is killed at random moments ends with three copies of each key and version (seed ${seed})`, async () => {
+    const random = seededRandom(seed);
+    const written = await fill("store", KEYS);
+    for (let kills = 0; kills < KILLS; kills++) await interruptGrowth(random);
+    expect(await runtime([...GROW, "--detach"])).toMatchObject({ status: 0 });
+    await expectCopies(3);
+    await expect(open(inFolder("store"))).rejects.toThrow("use connect()");
+    // The two new nodes have everything.
+    await runtime(["down"]);
+    fs.rmSync(inFolder("store/up/A"), { recursive: true });
+    await expect(open(inFolder("store"))).rejects.toThrow("use connect()");
+    expect(await runtime([...UP, "--detach"])).toMatchObject({ status: 0 });
+    expect(await contentsOfCluster()).toEqual(written);
+  });
 
 longTest("a growth in the background outlives its command, and the next command waits for it", async () => {
   await fill("store", 20_000);
   const first = startProgram("runtime", [...GROW, "--detach"], folder);
   await expect.poll(first.said, { interval: 5 }).toContain("addnode B");
   await killProcess(first);
-  expect(runtime([...GROW, "--detach"])).toMatchObject({ out: expect.stringMatching(/^Already running/), status: 0 });
-  await expectThreeCopies();
+  expect(await runtime([...GROW, "--detach"])).toMatchObject({
+    out: expect.stringMatching(/^Already running/),
+    status: 0,
+  });
+  await expectCopies(3);
 });
 
 longTest("plain `up` serves the one copy, and `open` works again afterwards", async () => {
   await fill("data", 10);
-  const served = runtime(["up", "--no-http"], { input: "put apple 123\nexit\n" });
+  const served = await runtime([...UP], { input: "put apple 123\nexit\n" });
   expect(served).toMatchObject({ err: expect.stringContaining("with one copy"), status: 0 });
-  expect(runtime(["up", "--no-http", "--detach"]).status).toBe(0);
+  expect((await runtime([...UP, "--detach"])).status).toBe(0);
   await expect(open(inFolder("data"))).rejects.toThrow("connect()");
-  expect(runtime(["up", "--nodes", "3", "--detach"])).toMatchObject({ out: "", status: 2 });
-  runtime(["down"]);
+  expect(await runtime([...UP, "--nodes", "3", "--detach"])).toMatchObject({ out: "", status: 2 });
+  await runtime(["down"]);
   await using kv = await open(inFolder("data"));
   expect((await kv.get("apple"))?.text()).toBe("123");
 });
 
 longTest("a cluster shrinks to a store again, which can grow again", async () => {
   await fill("data", 1_000);
-  const grow = ["up", "--nodes", "3", "--no-http", "--detach"];
-  expect(runtime(grow).status).toBe(0);
-  expect(runtime(["put", "apple", "123"]).status).toBe(0);
+  const grow = [...UP, "--nodes", "3", "--detach"];
+  expect((await runtime(grow)).status).toBe(0);
+  expect((await runtime(["put", "apple", "123"])).status).toBe(0);
   const written = await contentsOfCluster();
-  for (const id of ["B", "C"]) expect(runtime(["removenode", id]).status).toBe(0);
-  runtime(["down"]);
+  for (const id of ["B", "C"]) expect((await runtime(["removenode", id])).status).toBe(0);
+  await runtime(["down"]);
   const leftovers = /delete\s+\S*data\/up\/B\s+and\s+\S*data\/up\/C/;
-  expect(runtime(grow)).toMatchObject({ err: expect.stringMatching(leftovers), status: 1 });
+  expect(await runtime(grow)).toMatchObject({ err: expect.stringMatching(leftovers), status: 1 });
   await expect(open(inFolder("data"))).rejects.toThrow(leftovers);
   for (const id of ["B", "C"]) fs.rmSync(inFolder(`data/up/${id}`), { recursive: true });
   expect(await fill("data", 0)).toEqual(written);
-  expect(runtime(grow).status).toBe(0);
-  await expectThreeCopies();
+  expect((await runtime(grow)).status).toBe(0);
+  await expectCopies(3);
   expect(await contentsOfCluster()).toEqual(written);
 });
 
 longTest("the nodes move to other directories and addresses, and none of them is a store", async () => {
   const written = await fill("data", 100);
-  expect(runtime(["up", "--nodes", "3", "--no-http"], { input: "exit\n" }).status).toBe(0);
+  expect((await runtime([...UP, "--nodes", "3"], { input: "exit\n" })).status).toBe(0);
   for (const id of ["B", "C"]) fs.renameSync(inFolder(`data/up/${id}`), inFolder(id));
   await expect(open(inFolder("data"))).rejects.toThrow("use connect()");
   fs.renameSync(inFolder("data/up/A"), inFolder("A"));
@@ -145,15 +142,16 @@ longTest("the nodes move to other directories and addresses, and none of them is
     await startNode([String(port), "--id", id, "--data-dir", id, "--join", `127.0.0.1:${leader}`], folder).ready;
     joins.push("--join", `127.0.0.1:${port}`);
   }
-  await startProgram("runtime", ["serve", "--port", String(leader), "--no-http", ...joins], folder).ready;
+  await startProgram("runtime", ["serve", "--port", String(leader), "--no-http", ...joins, ...PATIENT_FLAGS], folder)
+    .ready;
   await using kv = await connect(`127.0.0.1:${leader}`, PATIENT);
-  await expect.poll(() => contents(kv)).toEqual(written);
+  expect(await contents(kv)).toEqual(written);
   await expect.poll(() => kv.put("apple", "123", { consistency: "all" })).toBeDefined();
 });
 
 longTest("`up` says so if it starts an empty cluster beside a store, and git ignores both", async () => {
   await fill("store", 1);
-  const { err, status } = runtime(["up", "--nodes", "1", "--no-http"], { input: "exit\n" });
+  const { err, status } = await runtime([...UP, "--nodes", "1"], { input: "exit\n" });
   expect(err).toMatch(/^This new cluster is empty\. Your application's store is in store\.$/m);
   expect(status).toBe(0);
   for (const directory of ["store", "data/up"]) expect(fs.readdirSync(inFolder(directory))).toContain(".gitignore");
