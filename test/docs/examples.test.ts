@@ -15,7 +15,6 @@ import { connect, type KvClient } from "../../shared/client/client.ts";
 import { HAS_PACKAGES, PACKAGES } from "../clients/packages.ts";
 import { PATIENT } from "../support/patient.ts";
 import { freePort } from "../support/ports.ts";
-import { useUsualPorts } from "../support/processes/usual-ports.ts";
 import type { CodeBlock } from "./markdown.ts";
 import { type Example, examplesOf, ROOT, Terminal } from "./terminal.ts";
 
@@ -59,13 +58,12 @@ const HAS_REDIS = has("redis-server") && has("redis-cli");
 let terminal: Terminal;
 let folder = "";
 
-useUsualPorts();
 beforeAll(async () => {
   terminal = await Terminal.open({ redis: true });
   ({ folder } = terminal);
   terminal.writeCommand("bin/redis-cli", `PATH=\${PATH#*:} exec redis-cli -e -p ${terminal.withOwnPorts("6379")} "$@"`);
   fs.writeFileSync(path.join(folder, "photo.png"), Buffer.from([137, 80, 78, 71, 0, 255]));
-  fs.writeFileSync(path.join(folder, ".curlrc"), "silent\nshow-error\nfail-with-body\nretry = 10\nretry-delay = 1\n");
+  fs.writeFileSync(path.join(folder, ".curlrc"), "silent\nshow-error\nfail-with-body\n");
 });
 
 afterAll(() => terminal[Symbol.asyncDispose]());

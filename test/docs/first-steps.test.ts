@@ -8,13 +8,10 @@ import { promisify } from "node:util";
 import { expect, test } from "vitest";
 import { ownVersion } from "../../shared/process/command-line.ts";
 import { longTest } from "../support/long.ts";
-import { useUsualPorts } from "../support/processes/usual-ports.ts";
 import { examplesOf, ROOT, Terminal } from "./terminal.ts";
 
 const APP = examplesOf("README.md").find(({ language }) => language === "ts")?.text ?? "";
 const ORDER = "{ user: 'eve', item: 'tea' }\n";
-
-useUsualPorts();
 
 function runApp(terminal: Terminal, program: string): Promise<string> {
   fs.writeFileSync(path.join(terminal.folder, "app.mjs"), program);

@@ -22,9 +22,9 @@ async function startServer(terminal: Terminal, command = "false"): Promise<Runni
 }
 
 function failureCommands(terminal: Terminal): Readonly<Record<string, string | undefined>> {
-  const [replace, verify, verifyFolder, salvage, compact, recover, giveUpB, giveUpC, acceptOldData] =
-    terminal.commandsOf("docs/failures.md", 9);
-  return { replace, verify, verifyFolder, salvage, compact, recover, giveUpB, giveUpC, acceptOldData };
+  const [patient, replace, verify, verifyFolder, salvage, compact, recover, giveUpB, giveUpC, acceptOldData] =
+    terminal.commandsOf("docs/failures.md", 10);
+  return { patient, replace, verify, verifyFolder, salvage, compact, recover, giveUpB, giveUpC, acceptOldData };
 }
 
 // Each test continues with the cluster that the one before has left.
@@ -132,6 +132,12 @@ describe("one cluster", () => {
     await start("A", acceptOldData);
     await soon(expectApple);
   });
+});
+
+test("failures.md: a coordinator starts with a longer election timeout", async () => {
+  await using terminal = await Terminal.open();
+  const server = await startServer(terminal, failureCommands(terminal)["patient"]);
+  expect(server.printed()).toContain("role=new");
 });
 
 test("failures.md: a closed store is verified, salvaged and compacted", async () => {

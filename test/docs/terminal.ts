@@ -10,8 +10,9 @@ import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { expect } from "vitest";
-import { freePort } from "../support/ports.ts";
-import { buildProgram } from "../support/processes/node-process.ts";
+import { PATIENT_FLAGS } from "../support/patient.ts";
+import { freePort, freePortRange } from "../support/ports.ts";
+import { buildProgram, programEnv } from "../support/processes/node-process.ts";
 import { type CodeBlock, codeBlocks } from "./markdown.ts";
 
 export const ROOT = fileURLToPath(new URL("../../", import.meta.url));
@@ -19,16 +20,9 @@ export const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 /** Of nodes, of coordinators, of their HTTP, of the Redis port, and of a real Redis. */
 const PORTS = [5001, 5002, 5003, 5004, 5005, 7401, 7402, 8001, 8002, 8005, 6379, 6390];
 const PORT = new RegExp(String.raw`\b(?:${PORTS.join("|")})\b`, "g");
+const NODES_OF_UP = 3;
 /** After a prompt, or in a block without prompts. */
 const COMMAND = /(?<=^ *\$ ).*|^(?:holdfast|holdfast-node|redis-cli) .*/gm;
-
-/** Runs a command again if the cluster did not answer in time: this machine may be very busy. */
-const PATIENTLY = `for attempt in 1 2 3 4 5 6 7 8 9 10; do
-  status=0
-  "$NODE" "$ROOT/runtime" "$@" || status=$?
-  case $status in 3|4) sleep 1 ;; *) exit $status ;; esac
-done
-exit $status`;
 
 export interface Example extends CodeBlock {
   /** `page:line` */
@@ -57,22 +51,24 @@ export class Terminal implements AsyncDisposable {
     buildProgram();
     const terminal = new Terminal();
     for (const port of PORTS) terminal.#ports.set(String(port), await freePort());
-    terminal.#install(redis);
+    terminal.#install(redis, await freePortRange(NODES_OF_UP));
     return terminal;
   }
 
-  #install(redis: boolean): void {
+  #install(redis: boolean, nodePort: number): void {
     for (const name of ["bin", "node_modules"]) fs.mkdirSync(path.join(this.folder, name));
     fs.symlinkSync(ROOT, path.join(this.folder, "node_modules/holdfast"));
     for (const name of ["node_modules/@opentelemetry", "node_modules/bullmq"])
       fs.symlinkSync(path.join(ROOT, name), path.join(this.folder, name));
     // The defaults of `serve` are those of a standby beside `up`. Later options override them.
-    const cases = this.withOwnPorts(`case "$1" in
-  up) set -- "$@" --port 7401 --http 8001 ${redis ? "--redis 6379" : ""} ;;
-  serve) shift; exec "$NODE" "$ROOT/runtime" serve --port 7402 --http 8002 "$@" ;;
-  follow) exec "$NODE" "$ROOT/runtime" "$@" ;;
-esac`);
-    for (const name of ["runtime", "bin/holdfast"]) this.writeCommand(name, `${cases}\n${PATIENTLY}`);
+    const patient = PATIENT_FLAGS.join(" ");
+    const ofUp = this.withOwnPorts(`--port 7401 --http 8001 ${redis ? "--redis 6379" : ""}`);
+    const script = `case "$1" in
+  up) set -- "$@" ${ofUp} --node-port ${nodePort} ${patient} ;;
+  serve) shift; set -- serve ${this.withOwnPorts("--port 7402 --http 8002")} ${patient} "$@" ;;
+esac
+exec "$NODE" "$ROOT/runtime" "$@"`;
+    for (const name of ["runtime", "bin/holdfast"]) this.writeCommand(name, script);
     for (const name of ["node_server", "bin/holdfast-node"])
       this.writeCommand(name, 'exec "$NODE" "$ROOT/node_server" "$@"');
     this.writeCommand("bin/npx", 'exec "$@"');
@@ -140,7 +136,7 @@ esac`);
   #options(): { readonly cwd: string; readonly env: NodeJS.ProcessEnv } {
     const { folder } = this;
     const PATH = `${folder}/bin:${process.env["PATH"]}`;
-    const env = { ...process.env, PATH, ROOT, NODE: process.execPath, HOME: folder, HOLDFAST_SKIP_BUILD: "1" };
+    const env = { ...programEnv(), PATH, ROOT, NODE: process.execPath, HOME: folder };
     return { cwd: folder, env };
   }
 }
