@@ -72,7 +72,9 @@ test.for([[FIRST], [SECOND], [A], [A, B], [A, B, C], [FIRST, A, B]].map((stalled
     const answers: unknown[] = [];
     for (const address of stalled) processAt(world, address).pause();
     for (let second = 0; second < 9; second++) {
-      world.request({ ...PUT, key: `${second}`, level: "all" }, ({ status, code }) => answers.push(code ?? status));
+      world.request({ ...PUT, key: `${second}`, consistency: "all" }, ({ status, code }) =>
+        answers.push(code ?? status),
+      );
       world.runFor(1_000);
     }
     for (const address of stalled) processAt(world, address).resume();
