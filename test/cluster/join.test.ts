@@ -5,11 +5,13 @@ import { expect, test } from "vitest";
 import { openSession } from "../../shared/client/connection/session.ts";
 import type { NodeStatus } from "../../shared/protocol/client-messages.ts";
 import type { NodeId } from "../../shared/model/record.ts";
+import { PATIENT } from "../support/patient.ts";
 import { until } from "../support/polling.ts";
 import { freePort } from "../support/ports.ts";
 import { ClusterProcess } from "../support/processes/cluster-process.ts";
 import { killProcess, type NodeProcess, RawLink, startNode, startProgram } from "../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
+import { serveArguments } from "../support/processes/serve.ts";
 
 useOwnFolders();
 
@@ -21,7 +23,7 @@ async function addressOf(process: NodeProcess): Promise<string> {
 }
 
 async function members(coordinator: string): Promise<readonly NodeStatus[]> {
-  const session = await openSession(coordinator);
+  const session = await openSession(coordinator, PATIENT);
   const { nodes } = await session.call({ op: "status" });
   await session.close();
   return nodes;
@@ -44,11 +46,19 @@ test("a node retries until a coordinator runs, can join through any node, and ke
   const first = node("A", "--join", coordinator);
   expect(await logged(first, "cannot join yet")).toMatchObject({ level: "warn", code: "NODE_UNREACHABLE" });
   // The node may join before the coordinator prints its role.
-  const { line } = await startProgram("runtime", ["serve", "--port", port], folder).ready;
+  const { line } = await startProgram("runtime", await serveArguments("--port", port), folder).ready;
   expect(line).toMatch(/ role=(new|leader)$/);
   await logged(first, "joined the cluster");
 
-  const second = node("B", "--join", "127.0.0.1:1", "--join", await addressOf(first), "--weight", "3");
+  const second = node(
+    "B",
+    "--join",
+    `127.0.0.1:${await freePort()}`,
+    "--join",
+    await addressOf(first),
+    "--weight",
+    "3",
+  );
   await logged(second, "joined the cluster");
   const found = await members(coordinator);
   expect(found.map(({ id, weight }) => [id, weight])).toEqual([
@@ -59,48 +69,48 @@ test("a node retries until a coordinator runs, can join through any node, and ke
 });
 
 test("V6: a voter that moved while there was no leader reports to the waiting coordinator", async () => {
-  const leader = startProgram("runtime", ["serve", "--no-http"], folder);
+  const leader = startProgram("runtime", await serveArguments(), folder);
   const before = node("A", "--join", await addressOf(leader));
   await logged(before, "joined the cluster");
   await killProcess(leader);
   await killProcess(before);
-  const coordinator = await addressOf(startProgram("runtime", ["serve", "--no-http"], folder));
+  const coordinator = await addressOf(startProgram("runtime", await serveArguments(), folder));
   const moved = node("A", "--join", coordinator);
   await logged(moved, "joined the cluster");
   expect(await members(coordinator)).toMatchObject([{ id: "A", address: await addressOf(moved) }]);
 });
 
 test("a node that the cluster refuses logs the reason and keeps running", async () => {
-  const coordinator = await addressOf(startProgram("runtime", ["serve"], folder));
+  const coordinator = await addressOf(startProgram("runtime", await serveArguments(), folder));
   await logged(node("A", "--join", coordinator), "joined the cluster");
   const second = startNode(["0", "--data-dir", "other", "--id", "A", "--join", coordinator], folder);
   expect(await logged(second, "the cluster refused this node:")).toMatchObject({ level: "error", code: "NODE_EXISTS" });
-  const session = await openSession(await addressOf(second));
+  const session = await openSession(await addressOf(second), PATIENT);
   expect(session.hello.cluster).toBeNull();
   await session.close();
 });
 
 test("a coordinator with --create makes a cluster only if all nodes are new, and finds it when it has lost its files", async () => {
   const first = await addressOf(node("A"));
-  const serve = (...more: string[]): NodeProcess =>
-    startProgram("runtime", ["serve", "--no-http", "--create", "--join", first, ...more], folder);
-  const refused = serve("--join", "127.0.0.1:1");
-  const creator = serve();
+  const serve = async (...more: string[]): Promise<NodeProcess> =>
+    startProgram("runtime", await serveArguments("--create", "--join", first, ...more), folder);
+  const refused = await serve("--join", `127.0.0.1:${await freePort()}`);
+  const creator = await serve();
   expect((await refused.ended).stderr).toMatch(
     /--create needs an answer from all nodes: .*\. Start them, then try again$/m,
   );
   expect((await creator.ready).line).toMatch(/ role=new$/);
 
-  const session = await openSession(await addressOf(creator));
+  const session = await openSession(await addressOf(creator), PATIENT);
   await session.call({ op: "addnode", node: "A" as NodeId, address: first }, () => {});
   await session.close();
   await killProcess(creator);
   fs.rmSync(path.join(folder, "data"), { recursive: true });
-  expect((await serve().ready).line).toMatch(/ role=leader$/);
+  expect((await (await serve()).ready).line).toMatch(/ role=leader$/);
 });
 
 test("N1, N7: --restored moves the data aside and starts empty, with the same id and a new incarnation", async () => {
-  const coordinator = await addressOf(startProgram("runtime", ["serve"], folder));
+  const coordinator = await addressOf(startProgram("runtime", await serveArguments(), folder));
   const first = node("A", "--join", coordinator);
   await logged(first, "joined the cluster");
   const { incarnation: before } = await logged(first, '"ready"');
@@ -120,7 +130,7 @@ test("N1, N7: --restored moves the data aside and starts empty, with the same id
   const { incarnation: after } = await logged(second, '"ready"');
   expect(after).not.toBe(before);
   expect(fs.existsSync(path.join(folder, "A/before-restored-1/format.json"))).toBe(true);
-  const session = await openSession(await addressOf(second));
+  const session = await openSession(await addressOf(second), PATIENT);
   expect(session.hello.cluster).toBeNull();
   await expect(session.call({ op: "read", key: "apple" })).rejects.toMatchObject({ code: "NOT_OWNER" });
   await session.close();
@@ -135,7 +145,7 @@ async function positionOf(incarnation: string, at: NodeProcess): Promise<number>
 }
 
 test("N11: a node whose data was replaced by a backup moves it aside and gets everything from the others", async () => {
-  const coordinator = await addressOf(startProgram("runtime", ["serve", "--no-http"], folder));
+  const coordinator = await addressOf(startProgram("runtime", await serveArguments(), folder));
   const first = node("A", "--join", coordinator);
   await logged(first, "joined the cluster");
   const port = await freePort();
@@ -148,8 +158,8 @@ test("N11: a node whose data was replaced by a backup moves it aside and gets ev
 
   const later = startNode([String(port), "--data-dir", "B"], folder);
   const before = await positionOf(incarnation, later);
-  const session = await openSession(coordinator);
-  const put = { op: "put", key: "apple", value: "new", level: "all" } as const;
+  const session = await openSession(coordinator, PATIENT);
+  const put = { op: "put", key: "apple", value: "new", consistency: "all" } as const;
   await until("a write on both nodes", async () => await session.call(put).catch(() => undefined));
   await until("A has recorded it", async () => (await positionOf(incarnation, first)) > before);
   await killProcess(later);

@@ -2,18 +2,16 @@
 // processes load the HTTP library.
 import { once } from "node:events";
 import fs from "node:fs";
-import { connect, createServer } from "node:net";
+import { connect } from "node:net";
 import path from "node:path";
 import { text } from "node:stream/consumers";
 import { expect, test } from "vitest";
-import { until } from "../support/polling.ts";
 import { LONG, longTest } from "../support/long.ts";
+import { PATIENT_FLAGS } from "../support/patient.ts";
 import { freePort } from "../support/ports.ts";
 import { type NodeProcess, startNode, startProgram } from "../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
-import { useUsualPorts } from "../support/processes/usual-ports.ts";
 
-useUsualPorts();
 useOwnFolders();
 
 interface Serving {
@@ -24,7 +22,7 @@ interface Serving {
 
 async function serve(name: string, ...more: string[]): Promise<Serving> {
   const port = String(await freePort());
-  const args = ["serve", "--port", port, "--cluster-file", `${name}/cluster.json`, ...more];
+  const args = ["serve", "--port", port, "--cluster-file", `${name}/cluster.json`, ...PATIENT_FLAGS, ...more];
   const coordinator = startProgram("runtime", args, folder);
   const { line } = await coordinator.ready;
   const [, http = "", role = ""] = /^runtime listening on 127\.0\.0\.1:\d+ http=(\d+|off) role=(\w+)$/.exec(line) ?? [];
@@ -33,31 +31,17 @@ async function serve(name: string, ...more: string[]): Promise<Serving> {
 
 const url = ({ http }: Serving, target: string): string => `http://127.0.0.1:${http}${target}`;
 
-test("the ready line shows the HTTP port: the given one, the default or the next free one, or off", async () => {
+// up/usual-ports.test.ts has the default port.
+test("the ready line shows the given HTTP port, or off; one that is in use ends the start", async () => {
   const given = String(await freePort());
   const first = await serve("first", "--http", given);
   expect([first.http, first.role]).toEqual([given, "new"]);
   expect((await fetch(url(first, "/livez"))).status).toBe(200);
-  let isOver = false;
-  const holder = createServer().listen(8001, "127.0.0.1");
-  // Another test may have the port already, which is just as good until that test ends.
-  holder.on("error", () => setTimeout(() => isOver || holder.listen(8001, "127.0.0.1"), 1));
-  const second = await serve("second");
-  expect(Number(second.http)).toBeGreaterThan(8001);
-  expect((await fetch(url(second, "/livez"))).status).toBe(200);
-  expect(second.coordinator.said()).toContain(`Port 8001 is in use, so this uses ${second.http}.\n`);
-  isOver = true;
-  holder.close();
-  expect((await serve("third", "--no-http")).http).toBe("off");
-});
-
-test("a given HTTP port that is in use ends the start with an error", async () => {
-  const taken = await serve("first", "--http", String(await freePort()));
-  const port = String(await freePort());
-  const args = ["serve", "--port", port, "--http", taken.http, "--cluster-file", "second/cluster.json"];
+  expect((await serve("second", "--no-http")).http).toBe("off");
+  const args = ["serve", "--port", String(await freePort()), "--http", given, "--cluster-file", "third/cluster.json"];
   const { code, stdout, stderr } = await startProgram("runtime", args, folder).ended;
   expect([code, stdout]).toEqual([1, ""]);
-  expect(stderr).toContain(`127.0.0.1:${taken.http} is already in use; stop the process`);
+  expect(stderr).toContain(`127.0.0.1:${given} is already in use; stop the process`);
 });
 
 test("--read-cache 0 disables the cache, and a number over 1024 is a usage error", async () => {
@@ -69,18 +53,10 @@ test("--read-cache 0 disables the cache, and a number over 1024 is a usage error
   const leader = await serve("first", "--http", String(await freePort()), "--read-cache", "0");
   const headers = { "content-type": "application/json" };
   await fetch(url(leader, "/admin/nodes"), { method: "POST", headers, body: JSON.stringify({ id: "A", address }) });
-  await fetchWithRetry(url(leader, "/keys/a"), { method: "PUT", headers, body: JSON.stringify({ value: "1" }) });
+  await fetch(url(leader, "/keys/a"), { method: "PUT", headers, body: JSON.stringify({ value: "1" }) });
   for (let count = 0; count < 4; count++) expect((await fetch(url(leader, "/keys/a"))).status).toBe(200);
   expect(await (await fetch(url(leader, "/metrics"))).text()).toContain("\nkv_read_cache_hits_total 0\n");
 });
-
-/** Retries after status 503, which a standby sends while it does not know the leader. */
-async function fetchWithRetry(target: string, init: RequestInit = {}): Promise<Response> {
-  return await until(`an answer of ${target}`, async () => {
-    const answer = await fetch(target, init);
-    return answer.status === 503 ? undefined : answer;
-  });
-}
 
 async function leaderAndStandby(): Promise<{ readonly leader: Serving; readonly standby: Serving }> {
   const node = startNode(["0", "--data-dir", "node"], folder);
@@ -95,25 +71,27 @@ async function leaderAndStandby(): Promise<{ readonly leader: Serving; readonly 
   expect(added.status).toBe(200);
   const standby = await serve("standby", "--http", String(await freePort()), "--join", address);
   expect(standby.role).toBe("standby");
+  const status = async (): Promise<unknown> => (await fetch(url(leader, "/admin/status"))).json();
+  await expect.poll(status).toMatchObject({ standbys: [expect.any(String)] });
   return { leader, standby };
 }
 
 test("C11: a standby redirects clients to the leader, and leads after a stepdown; both end on SIGTERM", async () => {
   const { leader, standby } = await leaderAndStandby();
   const headers = { "content-type": "application/json" };
-  const redirected = await fetchWithRetry(url(standby, "/keys/a%2Fb?consistency=all"), { redirect: "manual" });
+  const redirected = await fetch(url(standby, "/keys/a%2Fb?consistency=all"), { redirect: "manual" });
   expect([redirected.status, redirected.headers.get("location")]).toEqual([
     307,
     url(leader, "/keys/a%2Fb?consistency=all"),
   ]);
-  const followed = await fetchWithRetry(url(standby, "/keys/apple"), {
+  const followed = await fetch(url(standby, "/keys/apple"), {
     method: "PUT",
     headers,
     body: '{"value":"123"}',
   });
   expect([followed.status, followed.url]).toEqual([200, url(leader, "/keys/apple")]);
-  expect(((await (await fetchWithRetry(url(leader, "/keys/apple"))).json()) as { value: string }).value).toBe("123");
-  const handedOver = await fetchWithRetry(url(standby, "/admin/stepdown"), { method: "POST" });
+  expect(((await (await fetch(url(leader, "/keys/apple"))).json()) as { value: string }).value).toBe("123");
+  const handedOver = await fetch(url(standby, "/admin/stepdown"), { method: "POST" });
   expect([handedOver.status, handedOver.url]).toEqual([200, url(leader, "/admin/stepdown")]);
   const found = await fetch(url(leader, "/keys/apple"));
   expect(found.url).toBe(url(standby, "/keys/apple"));
@@ -129,8 +107,6 @@ test("C11: a standby redirects clients to the leader, and leads after a stepdown
 
 test("on SIGTERM, a leader hands over before it drains its uploads, and then redirects them", async () => {
   const { leader, standby } = await leaderAndStandby();
-  const status = async (): Promise<unknown> => (await fetch(url(leader, "/admin/status"))).json();
-  await expect.poll(status).toMatchObject({ standbys: [expect.any(String)] });
   const upload = connect(Number(leader.http), "127.0.0.1");
   upload.write("PUT /keys/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\nExpect: 100-continue\r\n\r\n");
   await once(upload, "readable");
@@ -156,7 +132,9 @@ longTest("only a coordinator that serves HTTP loads the HTTP library", async () 
     return (await started.ended).stderr.slice(-4);
   };
   const port = String(await freePort());
-  expect(await run("runtime", ["serve", "--port", port, "--cluster-file", "a/c.json"])).toBe("used");
+  expect(
+    await run("runtime", ["serve", "--port", port, "--http", String(await freePort()), "--cluster-file", "a/c.json"]),
+  ).toBe("used");
   expect(await run("runtime", ["serve", "--port", port, "--no-http", "--cluster-file", "b/c.json"])).toBe("none");
   expect(await run("runtime", ["get", "apple", "--connect", `127.0.0.1:${port}`])).toBe("none");
   expect(await run("node_server", ["0", "--data-dir", "node"])).toBe("none");

@@ -17,10 +17,12 @@ import {
   type Ended,
   killProcess,
   type NodeProcess,
+  programEnv,
   startNode,
   startProgram,
 } from "../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
+import { serveArguments } from "../support/processes/serve.ts";
 
 useOwnFolders();
 
@@ -41,7 +43,7 @@ async function smallCluster(): Promise<{
   address: string;
   nodePort: number;
 }> {
-  const coordinator = runtime(["serve", "--no-http"]);
+  const coordinator = runtime(await serveArguments());
   const address = `127.0.0.1:${await portOf(coordinator)}`;
   const nodePort = await freePort();
   const node = startNode([String(nodePort), "--data-dir", "A", "--id", "A", "--join", address], folder);
@@ -54,7 +56,7 @@ describe("a coordinator that cannot lead", () => {
     const { coordinator, node, nodePort } = await smallCluster();
     await killProcess(coordinator);
     await killProcess(node);
-    const next = runtime(["serve", "--no-http"]);
+    const next = runtime(await serveArguments());
     expect((await next.ready).line).toMatch(/^runtime listening on 127\.0\.0\.1:\d+ http=off role=waiting$/);
     await said(next, `127.0.0.1:${nodePort}: ./node_server ${nodePort}`);
     const refused = await runtime(["get", "apple", "--connect", `127.0.0.1:${await portOf(next)}`]).ended;
@@ -67,7 +69,7 @@ describe("a coordinator that cannot lead", () => {
   test("C11: if another leader is alive, it becomes a standby and forwards commands to the leader", async () => {
     const { address, nodePort } = await smallCluster();
     fs.mkdirSync(path.join(folder, "elsewhere"));
-    const second = runtime(["serve", "--no-http", "--join", `127.0.0.1:${nodePort}`], path.join(folder, "elsewhere"));
+    const second = runtime(await serveArguments("--join", `127.0.0.1:${nodePort}`), path.join(folder, "elsewhere"));
     expect((await second.ready).line).toMatch(/ role=standby$/);
     await said(second, `"leader":"${address}"`);
     const put = await runtime(["put", "apple", "123", "--connect", `127.0.0.1:${await portOf(second)}`]).ended;
@@ -77,7 +79,7 @@ describe("a coordinator that cannot lead", () => {
 
 test("V5: coordinators that share a cluster file lock a voter record each, and unlock it at the end", async () => {
   const { coordinator } = await smallCluster();
-  expect((await runtime(["serve", "--no-http"]).ready).line).toMatch(/ role=standby$/);
+  expect((await runtime(await serveArguments()).ready).line).toMatch(/ role=standby$/);
   const lockOf = (name: string): string => path.join(folder, "data", `cluster.json.${name}.lock`);
   await expect(lockDirectory(lockOf("voter"))).rejects.toThrow(DirectoryInUseError);
   await expect(lockDirectory(lockOf("voter-2"))).rejects.toThrow(DirectoryInUseError);
@@ -132,12 +134,13 @@ describe("single commands", () => {
   test("end with status 0, 1, 2 or 3, and find the cluster through any node or the cluster file", async () => {
     const { nodePort } = await smallCluster();
     const status = async (...args: string[]): Promise<number | null> => (await runtime(args).ended).code;
+    const nobody = `127.0.0.1:${await freePort()}`;
     expect(await status("put", "apple", "123")).toBe(0);
-    expect(await status("get", "apple", "--connect", `127.0.0.1:1,127.0.0.1:${nodePort}`)).toBe(0);
+    expect(await status("get", "apple", "--connect", `${nobody},127.0.0.1:${nodePort}`)).toBe(0);
     expect(await status("get", "plum")).toBe(1);
     expect(await status("put", "apple", "123", "--if-absent")).toBe(1);
     expect(await status("put", "apple")).toBe(2);
-    expect(await status("get", "apple", "--connect", "127.0.0.1:1")).toBe(3);
+    expect(await status("get", "apple", "--connect", nobody)).toBe(3);
     const last = await runtime(["removenode", "A"]).ended;
     expect(last.code).toBe(1);
     expect(last.stderr).toMatch(/^Error: .*--force/);
@@ -174,7 +177,7 @@ describe("single commands", () => {
     const web = createHttpServer((_request, response) => response.end("hello")).listen(0, "127.0.0.1");
     await once(web, "listening");
     const { port } = web.address() as AddressInfo;
-    const address = `127.0.0.1:${await portOf(runtime(["serve", "--no-http"]))}`;
+    const address = `127.0.0.1:${await portOf(runtime(await serveArguments()))}`;
     const added = await runtime(["addnode", "A", String(port), "--connect", address]).ended;
     expect(added.code).toBe(3);
     expect(added.stderr).toContain(`no storage node answers at 127.0.0.1:${port}`);
@@ -186,9 +189,9 @@ describe("single commands", () => {
 });
 
 test("a shell that reads from a pipe ends with the status of the first failure, and stops its leader", async () => {
-  const child = spawn(process.execPath, [path.resolve("runtime")], {
+  const child = spawn(process.execPath, [path.resolve("runtime"), ...(await serveArguments()).slice(1)], {
     cwd: folder,
-    env: { ...process.env, HOLDFAST_SKIP_BUILD: "1" },
+    env: programEnv(),
     stdio: ["pipe", "pipe", "pipe"],
   });
   child.stdin.end("put apple 1\nnonsense\n");
