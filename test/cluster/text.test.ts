@@ -1,5 +1,7 @@
 // Text stays text and bytes stay bytes, whichever path stores them and whichever reads them.
-// The long run has lines of 24 MB. It is `timed`, or a node would seem dead while it parses one.
+//
+// The long run reads every value on every path, and has lines of 24 MB. Other runs do so for a plain
+// put and a transaction, and read the values of the other writers with `get` and one more path.
 import { createHash } from "node:crypto";
 import fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
@@ -75,8 +77,9 @@ function pairsOf(sample: Sample, writer: Writer, valueBytesMax: number): { prefi
 
 /** Short enough for the message of a failed test. */
 function summary(value: unknown): string {
-  const json = jsonTextOf(value) ?? "nothing";
-  return `${typeof value === "string" ? "text" : "bytes"} ${json.length} ${createHash("md5").update(json).digest("hex")}`;
+  const text = typeof value === "string" ? value : (jsonTextOf(value) ?? "nothing");
+  const hash = createHash("md5").update(text, "utf16le").digest("hex");
+  return `${typeof value === "string" ? "text" : "bytes"} ${text.length} ${hash}`;
 }
 
 async function expectEverywhere(
@@ -93,6 +96,16 @@ async function expectEverywhere(
   }
 }
 
+const READ_EVERYWHERE = ["client put", "client atomic"];
+const OTHER_READERS = Object.keys(READERS).filter((name) => name !== "get");
+let turns = 0;
+
+/** The other paths take turns, so that each writer meets most of them. */
+function readersAfter(writer: string): string[] {
+  if (LONG || READ_EVERYWHERE.includes(writer)) return Object.keys(READERS);
+  return ["get", OTHER_READERS[turns++ % OTHER_READERS.length] ?? ""];
+}
+
 describe.each(variants([MIB], [16_000, MIB, 4 * MIB]))("with --max-value %i", (valueBytesMax) => {
   let doors: Doors;
   beforeAll(async () => {
@@ -100,14 +113,14 @@ describe.each(variants([MIB], [16_000, MIB, 4 * MIB]))("with --max-value %i", (v
   });
   afterAll(() => doors.close());
 
-  test.each(Object.entries(WRITERS))("every path reads what %s has stored", async (_name, writer) => {
+  test.each(Object.entries(WRITERS))("other paths read what %s has stored", async (name, writer) => {
     const property = fc.asyncProperty(samples(valueBytesMax), async (sample) => {
       const { prefix, pairs } = pairsOf(sample, writer, valueBytesMax);
       await writer.write(doors, pairs);
       const isTakenForBytes = (value: Value) =>
         writer.sparesOlderReaders && typeof value === "string" && !fitsOlderLines(value);
       const stored = pairs.map(([key, value]) => [key, isTakenForBytes(value) ? Buffer.from(value) : value] as const);
-      await expectEverywhere(doors, prefix, stored);
+      await expectEverywhere(doors, prefix, stored, readersAfter(name));
     });
     const longest = { pattern: ["\u0000"], bytes: valueBytesMax, count: 1, isText: true };
     const examples = (LONG ? [...EXAMPLES, longest] : EXAMPLES).map((sample): [Sample] => [sample]);
