@@ -65,7 +65,7 @@ class Demo {
   async run(): Promise<number> {
     this.#write("Starting 3 storage nodes, a leader and a standby …");
     const { leader, standby, victim } = await this.#start();
-    const load = new DemoLoad(await connect([leader.address, standby.address]));
+    const load = new DemoLoad(await connect([leader.address, standby.address], { timeoutMs: STEP_MS_MAX }));
     this.#title("Clients write and read", "each write is on 2 of 3 disks");
     const [answered, since] = [load.answered, performance.now()];
     await this.#watch(load, () => sleep(STEP_MS));
@@ -234,6 +234,8 @@ class DemoCluster {
    */
   async startCoordinator(name: string, join: readonly string[]): Promise<DemoProcess> {
     const flags = join.flatMap((address) => ["--join", address]);
+    // A killed process is replaced as quickly as by default, and a busy laptop adds no failover.
+    flags.push("--election-timeout", String(STEP_MS_MAX));
     return await this.#start("runtime", name, ["serve", "--no-http", "--cluster-file", `${name}.json`, ...flags]);
   }
 
