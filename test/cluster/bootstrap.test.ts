@@ -2,13 +2,14 @@
 // tests run real processes in a copy of the repository. Small stand-ins replace the programs, and a
 // fake npm avoids downloads. The compiler is the real one.
 
-import { type ChildProcess, spawn, spawnSync } from "node:child_process";
+import { spawn, spawnSync } from "node:child_process";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterEach, describe, expect, test } from "vitest";
 import { longTest } from "../support/long.ts";
+import { programEnv } from "../support/processes/node-process.ts";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 const COPIED = ["runtime", "node_server", "package.json", "package-lock.json", "tsconfig.json", "tsconfig.build.json"];
@@ -80,14 +81,13 @@ rm -rf node_modules && mkdir node_modules && ln -s "${real}"/* "${real}"/.packag
 }
 
 interface Run {
-  readonly child: ChildProcess;
   readonly done: Promise<{ code: number | null; stdout: string; stderr: string }>;
   /** Resolves when standard error contains the text. */
   readonly waitForText: (text: string) => Promise<void>;
 }
 
 function start(tree: string, command: string, args: string[] = [], env: Record<string, string> = {}): Run {
-  const { HOLDFAST_SKIP_BUILD: _, ...inherited } = process.env;
+  const { HOLDFAST_SKIP_BUILD: _, ...inherited } = programEnv();
   const child = spawn(path.join(tree, command), args, { cwd: os.tmpdir(), env: { ...inherited, ...env } });
   let stdout = "";
   let stderr = "";
@@ -106,7 +106,7 @@ function start(tree: string, command: string, args: string[] = [], env: Record<s
       child.on("close", () => reject(new Error(`ended without saying "${text}": ${stderr}`)));
       check();
     });
-  return { child, done, waitForText };
+  return { done, waitForText };
 }
 
 const run = (tree: string, command: string, args: string[] = [], env: Record<string, string> = {}) =>
@@ -120,17 +120,12 @@ function deadPid(): number {
 const holders = (...pids: number[]): string => JSON.stringify({ holders: pids.map((pid) => ({ pid, started: null })) });
 
 describe("building", () => {
-  test("a missing dist/ is built first, and the program gets its arguments and sets the exit status", async () => {
+  test("a missing dist/ is built first, with the files that are not TypeScript, and a current one is used", async () => {
     const tree = makeTree();
+    write(tree, "coordinator/api/page.html", "<p>");
     const result = await run(tree, "runtime", ["a", "b"]);
-    expect(result.stdout).toBe("hello a b\n");
-    expect(result.stderr).toContain(BUILDING);
-    expect(result.code).toBe(7);
-  });
-
-  test("with a current dist/, neither command prints anything of its own", async () => {
-    const tree = makeTree();
-    await run(tree, "runtime");
+    expect(result).toEqual({ code: 7, stdout: "hello a b\n", stderr: expect.stringContaining(BUILDING) });
+    expect(fs.readFileSync(path.join(tree, "dist/coordinator/api/page.html"), "utf8")).toBe("<p>");
     expect(await run(tree, "node_server", ["5001"])).toEqual({ code: 7, stdout: "hello 5001\n", stderr: "" });
   });
 
@@ -154,13 +149,6 @@ describe("building", () => {
     expect(fs.existsSync(path.join(tree, "dist/shared/extra.js"))).toBe(false);
   });
 
-  test("files that are not TypeScript are copied to dist/", async () => {
-    const tree = makeTree();
-    write(tree, "coordinator/api/page.html", "<p>");
-    await run(tree, "runtime");
-    expect(fs.readFileSync(path.join(tree, "dist/coordinator/api/page.html"), "utf8")).toBe("<p>");
-  });
-
   test("a failed build prints the compiler's errors and exits with 1, and the next start builds again", async () => {
     const tree = makeTree();
     write(tree, "shared/greet.ts", "export const greet = (name: string): string => 42;\n");
@@ -174,10 +162,13 @@ describe("building", () => {
 
   test("after a killed build, the next start builds again", async () => {
     const tree = makeTree();
-    const killed = start(tree, "runtime");
-    await killed.waitForText(BUILDING);
-    killed.child.kill("SIGKILL");
-    await killed.done;
+    const compiler = path.join(tree, "node_modules/typescript");
+    fs.renameSync(compiler, `${compiler}.real`);
+    write(compiler, "bin/tsc", 'process.kill(process.ppid, "SIGKILL");');
+    fs.symlinkSync(`${compiler}.real/package.json`, path.join(compiler, "package.json"));
+    expect(await run(tree, "runtime")).toMatchObject({ code: null, stderr: expect.stringContaining(BUILDING) });
+    fs.rmSync(compiler, { recursive: true });
+    fs.renameSync(`${compiler}.real`, compiler);
     expect(fs.existsSync(path.join(tree, "dist/.built"))).toBe(false);
     const next = await run(tree, "runtime", ["again"]);
     expect(next.stderr).toContain(BUILDING);
