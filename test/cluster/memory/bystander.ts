@@ -4,12 +4,9 @@ import { expect } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
 import { request } from "../../coordinator/redis/talk.ts";
 import { PATIENT } from "../../support/patient.ts";
-import { until } from "../../support/polling.ts";
 import { ask, open, type Site } from "./site.ts";
 
 const VALUE = `${"b".repeat(20_000)}the end`;
-/** What a slow machine causes: deadlines pass, and the leader loses its lease for a moment. */
-export const TRANSIENT = /UNKNOWN|CLUSTERDOWN|TRYAGAIN|"code":"(?:NO_LEADER|NO_QUORUM|TIMEOUT|OVERLOADED)"/;
 
 export interface Bystander extends AsyncDisposable {
   /** Writes and reads at each port. @throws if it is refused for memory, or disconnected */
@@ -27,8 +24,8 @@ export async function bystanderAt({ addresses, tokens }: Site): Promise<Bystande
   const batch = `POST /batch?timeoutMs=60000 HTTP/1.1\r\nHost: localhost\r\n${fields}\r\n\r\n${body}`;
   return {
     useAllPorts: async () => {
-      await served(() => ask(redis, commands, "+PONG"));
-      await served(() => ask(http, batch, "}\n"));
+      expect(await ask(redis, commands, "+PONG")).toContain("the end");
+      expect(await ask(http, batch, "}\n")).toContain("the end");
       expect((await kv.get("post"))?.text()).toBe(VALUE);
     },
     [Symbol.asyncDispose]: async () => {
@@ -37,14 +34,4 @@ export async function bystanderAt({ addresses, tokens }: Site): Promise<Bystande
       await kv.close();
     },
   };
-}
-
-async function served(attempt: () => Promise<string>): Promise<void> {
-  await until("the bystander's reply", async () => {
-    const reply = await attempt();
-    expect(reply).not.toContain("memory");
-    if (TRANSIENT.test(reply)) return undefined;
-    expect(reply).toContain("the end");
-    return true;
-  });
 }

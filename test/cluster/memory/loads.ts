@@ -3,7 +3,6 @@ import type { Socket } from "node:net";
 import { expect } from "vitest";
 import { ATOMIC_BYTES_MAX } from "../../../shared/limits.ts";
 import { request } from "../../coordinator/redis/talk.ts";
-import { TRANSIENT } from "./bystander.ts";
 import { ask, type Port, readUntil, send, type Site } from "./site.ts";
 
 export interface Load {
@@ -152,7 +151,7 @@ const REDIS: readonly Load[] = [
       const replies = await each(await site.crowd("redis", 1_000), (socket, index) => ask(socket, pop(index)));
       // The port's client reaches its limit for operations before the budget is used up.
       expect(replies.join("")).toContain("-TRYAGAIN");
-      expect(replies.filter((reply) => reply !== "*-1\r\n" && !TRANSIENT.test(reply))).toEqual([]);
+      expect(replies.filter((reply) => reply !== "*-1\r\n" && !reply.startsWith("-TRYAGAIN"))).toEqual([]);
     },
   },
   {
@@ -232,7 +231,7 @@ const LEADER: readonly Load[] = [
         return lines([{ op: "atomic", checks: [], changes, timeoutMs: 60_000 }]);
       };
       const replies = await each(await site.crowd("tcp", 200), (socket, index) => ask(socket, commit(index)));
-      expect(replies.filter((reply) => !reply.includes('"status":"ok"') && !TRANSIENT.test(reply))).toEqual([]);
+      expect(replies.filter((reply) => !/"status":"ok"|"code":"OVERLOADED"/.test(reply))).toEqual([]);
       expect(replies.join("")).toContain('"status":"ok"');
     },
   },

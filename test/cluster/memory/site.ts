@@ -33,8 +33,8 @@ export async function startSite(): Promise<Site> {
   vi.stubEnv("NODE_OPTIONS", "--max-old-space-size=1024");
   const [http, redisPort] = [await freePort(), await freePort()];
   const cluster = await ClusterProcess.start({ nodes: 1, http });
-  const flags = ["--port", String(redisPort), "--connect", cluster.address];
-  const redis = startProgram("runtime", ["redis", ...flags], cluster.folder, [], cluster.build);
+  const words = [String(redisPort), cluster.address];
+  const redis = startProgram("redis-port.mjs", words, cluster.folder, [], import.meta.dirname);
   vi.unstubAllEnvs();
   const add = async (app: string): Promise<string> => (await cluster.call({ op: "addapp", app })).token;
   const tokens = { shop: await add("shop"), blog: await add("blog") };
