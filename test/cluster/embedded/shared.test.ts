@@ -209,6 +209,8 @@ test("a guest does not bring back a store that was deleted, until it calls open"
   const holder = await idleProcess();
   const guest = await idleProcess(
     `${OPEN} process.once("SIGTERM", async () => {
+       // A write that is sent before the guest notices the kill has an unknown outcome. A read has none.
+       console.log(await kv.get("a").catch(({ code }) => code));
        console.log(await kv.put("a", "1").catch(({ code }) => code), (await import("node:fs")).existsSync("data"));
        console.log((await (await open({ shared: true })).put("a", "1")).version);
        console.log(await kv.put("a", "1").catch(({ message }) => message));
@@ -218,6 +220,6 @@ test("a guest does not bring back a store that was deleted, until it calls open"
   fs.rmSync(path.join(folder, "data"), { recursive: true });
   await killProcess(holder);
   expect(await killProcess(guest, "SIGTERM")).toMatchObject({
-    stdout: expect.stringMatching(/STORE_FAILED false\n1\..*\n.*was closed or replaced/),
+    stdout: expect.stringMatching(/STORE_FAILED\nSTORE_FAILED false\n1\..*\n.*was closed or replaced/),
   });
 });
