@@ -1,4 +1,4 @@
-// What the programs in programs/ have to report, on an imitated system and under Wine.
+// What the programs in programs/ have to report: on an imitated system, under Wine and natively.
 import { expect } from "vitest";
 
 type Expectation = readonly [fact: string, program: `${string}.mjs`, result: unknown];
