@@ -13,6 +13,7 @@ import type * as Client from "../../../shared/client/client.ts";
 const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
 const SOURCES = ["coordinator", "shared", "storage-node"];
 const PROGRAMS = ["runtime", "node_server", "package.json", "tsconfig.json", "tsconfig.build.json"];
+const COMPILER_OPTIONS = "--noCheck --declaration false --sourceMap false --singleThreaded".split(" ");
 const NOT_ASSETS = /\.(?:[cm]?ts|mjs|md)$/;
 const BUNDLER = "shared/bootstrap/bundle.mjs";
 /** vitest would transform every module that a test imports by itself. */
@@ -78,7 +79,7 @@ function buildIn(folder: string, commit: string): void {
   linkPackages(folder);
   const config = path.join(folder, "tsconfig.build.json");
   const compiler = path.join(ROOT, "node_modules", "typescript", "bin", "tsc");
-  execFileSync(process.execPath, [compiler, "-p", config, "--noCheck", "--declaration", "false"]);
+  execFileSync(process.execPath, [compiler, "-p", config, ...COMPILER_OPTIONS]);
   fs.rmSync(config); // without it, the programs take dist/ as it is
   const sources = git("ls-tree", "-r", "--name-only", commit, ...SOURCES)
     .toString()
