@@ -103,14 +103,14 @@ function overload(world: World): void {
 
 test("V4: on a machine with far too much to do, the leader does not change back and forth", () => {
   let changes = 0;
-  for (let seed = 1; seed <= 3; seed++) {
+  for (let seed = 1; seed <= 6; seed++) {
     const world = cluster(seed);
     const epochs = world.epochs.size;
     overload(world);
     world.runFor(240_000);
     changes += world.epochs.size - epochs;
   }
-  expect(changes).toBeLessThan(8);
+  expect(changes).toBeLessThan(14);
 });
 
 test("C10: a leader that was suspended finds its successor and steps down within a second", () => {
