@@ -1,8 +1,9 @@
 // `./runtime redis` as a separate process, with a cluster of real processes.
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { ask, replies, request } from "../coordinator/redis/talk.ts";
+import { IMPATIENT } from "../support/patient.ts";
 import { until } from "../support/polling.ts";
 import { freePort } from "../support/ports.ts";
 import { closeEverything } from "../support/processes/cluster-checks.ts";
@@ -23,8 +24,8 @@ beforeAll(async () => {
 });
 afterAll(() => closeEverything());
 
-async function open(): Promise<Socket> {
-  const socket = connect({ port, host: "127.0.0.1" }).setEncoding("latin1");
+async function open(at = port): Promise<Socket> {
+  const socket = connect({ port: at, host: "127.0.0.1" }).setEncoding("latin1");
   await once(socket, "connect");
   return socket;
 }
@@ -56,13 +57,16 @@ test("a write to a frozen leader gets an error reply, and the connection stays o
 });
 
 test("no increment counts twice while the leader is frozen and the standby takes over", async () => {
-  await cluster.startCoordinator("second");
-  await cluster.standbys(1);
+  const hasty = await ClusterProcess.start({ nodes: 1, coordinators: 2, ...IMPATIENT });
+  const ownPort = await freePort();
+  const own = startProgram("runtime", ["redis", "--port", String(ownPort), "--connect", hasty.address], hasty.folder);
+  onTestFinished(() => Promise.all([killProcess(own), hasty.close()]).then(() => {}));
+  await own.ready;
   let isOver = false;
   let acknowledged = 0;
   let unknown = 0;
   const caller = async (): Promise<void> => {
-    const socket = await open();
+    const socket = await open(ownPort);
     while (!isOver) {
       socket.write(request("INCR", "counter"));
       const [reply] = await replies(socket, 1);
@@ -73,14 +77,14 @@ test("no increment counts twice while the leader is frozen and the standby takes
   };
   const callers = Array.from({ length: 50 }, () => caller());
   await until("increments", () => acknowledged > 500);
-  const { child } = cluster.coordinatorOf(await cluster.leader());
+  const { child } = hasty.coordinatorOf(await hasty.leader());
   child.kill("SIGSTOP");
   const before = acknowledged;
   await until("increments by the standby", () => acknowledged > before + 500);
   child.kill("SIGCONT");
   isOver = true;
   await Promise.all(callers);
-  const [total] = await ask(port, "GET counter");
+  const [total] = await ask(ownPort, "GET counter");
   expect(Number(total)).toBeGreaterThanOrEqual(acknowledged);
   expect(Number(total)).toBeLessThanOrEqual(acknowledged + unknown);
 });
