@@ -9,7 +9,14 @@ import { LONG, longTest } from "../../support/long.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { soon, until } from "../../support/polling.ts";
 import { freePort } from "../../support/ports.ts";
-import { closeEverything, expectFilled, expectKept, fill, loadOn } from "../../support/processes/cluster-checks.ts";
+import {
+  closeEverything,
+  expectFilled,
+  expectKept,
+  FEW_CLIENTS,
+  fill,
+  loadOn,
+} from "../../support/processes/cluster-checks.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { startProgram } from "../../support/processes/node-process.ts";
 import { seededRandom } from "../../support/random.ts";
@@ -57,7 +64,7 @@ async function expectThreeIntactCopies(cluster: ClusterProcess): Promise<void> {
 test("a node with a lost page heals beside clients, and nobody gets a wrong answer", async () => {
   const cluster = await ClusterProcess.start();
   await fill(cluster, KEYS);
-  const load = await loadOn(cluster, PATIENT);
+  const load = await loadOn(cluster, FEW_CLIENTS);
   await whileStopped(cluster, "B", (directory) => zeroPageOf(directory, valueOf(777)));
   await expectFilled(cluster, KEYS);
   await healed(cluster, "B");

@@ -3,13 +3,13 @@
 import { afterEach, describe, expect, test } from "vitest";
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
-import { PATIENT } from "../../support/patient.ts";
 import { until } from "../../support/polling.ts";
 import {
   closeEverything,
   expectAllServed,
   expectFilled,
   expectKept,
+  FEW_CLIENTS,
   fill,
   filledKey,
   loadOn,
@@ -18,8 +18,6 @@ import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { RawLink, startNode } from "../../support/processes/node-process.ts";
 import { LONG, longTest } from "../../support/long.ts";
 
-/** Slots move slowly while clients are busy, so a short run has few of them. */
-const CLIENTS = LONG ? PATIENT : { ...PATIENT, callers: 2, thinkMs: 50 };
 const STRETCH = 150;
 const FILLED = 500;
 const FILLED_TO_INTERRUPT = 10_000;
@@ -34,7 +32,7 @@ describe("under load", () => {
   test("addnode, removenode of a live node, and setreplica: all operations succeed, nothing is lost", async () => {
     const cluster = await ClusterProcess.start();
     await fill(cluster, FILLED);
-    const load = await loadOn(cluster, CLIENTS);
+    const load = await loadOn(cluster, FEW_CLIENTS);
     await load.progress(STRETCH);
     await cluster.startNode("D");
     await cluster.addNode("D");
@@ -58,7 +56,7 @@ describe("under load", () => {
   test("removenode of a dead node: its slots get new replicas, nothing is lost", async () => {
     const cluster = await ClusterProcess.start({ nodes: 4 });
     await fill(cluster, FILLED);
-    const load = await loadOn(cluster, CLIENTS);
+    const load = await loadOn(cluster, FEW_CLIENTS);
     await load.progress(STRETCH);
     await cluster.kill("D");
     await load.progress(STRETCH);
@@ -86,7 +84,7 @@ describe("under load", () => {
 longTest("an empty node with the id of a dead one takes its place, also at another address", async () => {
   const cluster = await ClusterProcess.start();
   await fill(cluster, FILLED);
-  const load = await loadOn(cluster, CLIENTS);
+  const load = await loadOn(cluster, FEW_CLIENTS);
   await load.progress(STRETCH);
   await cluster.kill("B");
   const spare = startNode(["0", "--data-dir", "spare", "--id", "B", "--join", cluster.address], cluster.folder);
@@ -109,7 +107,7 @@ describe("cancel during addnode", () => {
     const cluster = await ClusterProcess.start();
     await fill(cluster, FILLED_TO_INTERRUPT);
     await cluster.startNode("D");
-    const load = await loadOn(cluster, CLIENTS);
+    const load = await loadOn(cluster, FEW_CLIENTS);
     const command = { op: "addnode", node: "D" as NodeId, address: cluster.addressOf("D") } as const;
     let cancelled = false;
     const first = cluster.call(command, ({ operation, slotsMoved, slotsTotal }) => {

@@ -13,6 +13,9 @@ const loads: Load[] = [];
 /** Of each client. */
 const CALLERS = LONG ? 12 : 6;
 
+/** For a load beside a rebalance. Slots move slowly while clients are busy. */
+export const FEW_CLIENTS: Partial<LoadOptions> = LONG ? PATIENT : { ...PATIENT, callers: 2, thinkMs: 50 };
+
 /** Starts clients that use the cluster until `closeEverything`. */
 export async function loadOn(cluster: ClusterProcess, options: Partial<LoadOptions> = {}): Promise<Load> {
   const load = await Load.start({
