@@ -1,6 +1,7 @@
 // The messages that one watcher receives (W1 to W8).
 import { expect, test } from "vitest";
 import { slotOf } from "../../shared/model/hash.ts";
+import { simulateSlots } from "./mutants/switches.ts";
 import type { Connection, Message } from "./world/network.ts";
 import { Process } from "./world/process.ts";
 import type { SimulatedNode } from "./world/simulated-node.ts";
@@ -11,6 +12,7 @@ const NODE = "127.0.0.1:5001";
 
 /** Three copies of each key. Tombstones are purged after a minute. */
 function cluster({ nodes = ["A", "B", "C"], without = [] as string[] } = {}): World {
+  simulateSlots(64);
   const world = new World(1, { maintenance: { collectAfterMs: 60_000 }, disabledRules: new Set(without) });
   for (const index of nodes.keys()) world.addNode(`127.0.0.1:${5001 + index}`);
   world.startCoordinator();
