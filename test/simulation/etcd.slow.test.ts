@@ -1,6 +1,7 @@
 // Clusters in which an etcd elects the leader. It is down for seconds at a time, and loses calls
 // and answers, besides all other faults.
 import { expect, test } from "vitest";
+import { PROTOCOL_VERSIONS } from "../../shared/protocol/version.ts";
 import { seedRanges } from "./clean-seeds.ts";
 import { runSeed } from "./run.ts";
 import { withClient } from "./scripts/client-library.ts";
@@ -87,6 +88,28 @@ test("C1: an etcd that has lost its data gets the state back from the leader or 
     rf: 2,
     epoch: Number(before["epoch"]) + 1,
   });
+});
+
+test("C1: a campaign that began before the cluster was created claims no epoch beside its leader", () => {
+  simulateSlots(64);
+  const world = new World(1, { etcd: true });
+  const etcd = world.etcd as NonNullable<World["etcd"]>;
+  const call = etcd.call.bind(etcd);
+  // Only the first call is slow: the read with which the coordinator begins its campaign.
+  etcd.call = (...args) => {
+    etcd.call = call;
+    world.timers.after(500, () => call(...args));
+  };
+  world.addNode("127.0.0.1:5001");
+  world.startCoordinator();
+  addMembers(world, 1);
+  world.runFor(1_000);
+  world.startCoordinator(SECOND);
+  world.runFor(1_000);
+  // Clients take a leader for deposed if its standby names a higher epoch.
+  const hello = { op: "hello", versions: PROTOCOL_VERSIONS };
+  expect(world.ask(hello)).toMatchObject({ role: "leader", epoch: 1 });
+  expect(world.ask(hello, 1_000, SECOND)).toMatchObject({ role: "standby", epoch: 1 });
 });
 
 test("a client that knows one coordinator finds a successor that started after it connected", async () => {

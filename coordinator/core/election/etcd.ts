@@ -67,6 +67,8 @@ export class EtcdAgreement implements Agreement {
   #resigned = false;
   /** While this coordinator creates a cluster, it must not become a standby of itself. */
   #creatingCluster = false;
+  /** Nor afterwards: a campaign may have begun before, and get its first answer only then. */
+  #leading: Leadership | undefined;
 
   constructor(host: EtcdHost) {
     this.#host = host;
@@ -104,7 +106,7 @@ export class EtcdAgreement implements Agreement {
   *campaign(candidate: Candidate, terms: CampaignOptions): Coroutine<CampaignResult> {
     const keys = yield* this.#read();
     if (typeof keys === "string") return waiting(keys);
-    if (this.#creatingCluster) return { type: "noCluster" };
+    if (this.#creatingCluster || this.#leading?.active() === true) return { type: "noCluster" };
     const { state: kept, leader } = keys;
     const { cluster, address } = candidate;
     if (!kept) return cluster === undefined ? { type: "noCluster" } : waiting(this.#noClusterKept(cluster));
@@ -139,6 +141,7 @@ export class EtcdAgreement implements Agreement {
     const { timers, calls } = this.#host;
     this.#resigned = false;
     this.#creatingCluster = false;
+    this.#leading = leading;
     const leads = (): boolean => leading.active() && !this.#resigned;
     let triedAt = timers.now;
     while (leads()) {
