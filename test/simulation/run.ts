@@ -122,7 +122,7 @@ class Run {
     this.#scenario = (options.scenario ?? anyScenario)(streamsOf(seed)("scenario"));
     simulateSlots(this.#scenario.slots);
     simulateParts(this.#scenario.partKeys);
-    const { collectAfterMs, awayAfterMs, replaceAfterMs, readCache, clients, alone } = this.#scenario;
+    const { collectAfterMs, awayAfterMs, replaceAfterMs, readCache, clients, alone, servedMin = 0 } = this.#scenario;
     const collects = collectAfterMs !== undefined;
     const maintenance = {
       ...(collects && { collectAfterMs }),
@@ -130,7 +130,8 @@ class Run {
       ...(replaceAfterMs !== undefined && { replaceAfterMs }),
     };
     const timeouts = streamsOf(seed)("election timeouts");
-    const timeoutsMs = pick(timeouts, ELECTION_TIMEOUTS_MS) ?? [];
+    // The share of operations that must be served holds for failovers of the default length.
+    const timeoutsMs = servedMin > 0 ? [1_000] : (pick(timeouts, ELECTION_TIMEOUTS_MS) ?? []);
     this.#world = new World(seed, {
       ...options,
       maintenance,
