@@ -1,8 +1,8 @@
 // The leader dies during a rebalance, while each process has a tenth of a core. The new leader
 // has to send heartbeats between its work, or a standby replaces it and begins the same work again.
-// Whether that happens depends on the machine, so the test only prints the elections and the longest
-// pause of writes. `SHARE=1` measures them without a limit. coordinator/core/leader.test.ts asserts
-// the CPU time of the longest iteration.
+// Whether that happens depends on the machine, so the test only prints the elections and the
+// longest pause of writes. `SHARE=1` measures them without a limit.
+// coordinator/core/leader.slow.test.ts asserts the CPU time of the longest iteration.
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, expect } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
