@@ -10,7 +10,7 @@ const STANDBY = "127.0.0.1:7402";
 /** The collector adds to some iterations, but not to the same ones in each run. */
 const RUNS = 3;
 /** Of the CPU time of a whole start. A share holds on machines of any speed. */
-const SHARE_MAX = 0.1;
+const SHARE_MAX = 0.08;
 
 /** @returns the CPU time of each iteration from now on */
 function timeIterations(core: Coordinator): number[] {
