@@ -2,7 +2,7 @@
 import { withBackend } from "bullmq";
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
-import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import { addJob, bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
 import { RateLimitStore } from "../../../shared/client/adapters/rate-limit.ts";
 import { SessionStore } from "../../../shared/client/adapters/session.ts";

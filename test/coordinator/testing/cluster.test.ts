@@ -1,11 +1,11 @@
 // `holdfast/testing`, which starts a cluster inside the tests of an application.
 import { expect, test } from "vitest";
 import { startCluster } from "../../../coordinator/testing/cluster.ts";
-import { PATIENT } from "../../support/patient.ts";
+import { ELECTION_TIMEOUT_MS, PATIENT } from "../../support/patient.ts";
 
 test("one node is enough to write, read, scan and delete, and closing stops everything", async () => {
   const cluster = await startCluster();
-  const kv = await cluster.connect();
+  const kv = await cluster.connect(PATIENT);
   const { version } = await kv.put("user:1", "Alice");
   expect((await kv.get("user:1"))?.version).toBe(version);
   const keys: string[] = [];
@@ -21,7 +21,7 @@ test("one node is enough to write, read, scan and delete, and closing stops ever
 });
 
 test("acknowledged writes survive while nodes restart and the leader stops", async () => {
-  await using cluster = await startCluster({ nodes: 3, coordinators: 2 });
+  await using cluster = await startCluster({ nodes: 3, coordinators: 2, electionTimeoutMs: ELECTION_TIMEOUT_MS });
   expect(cluster.nodeIds).toEqual(["A", "B", "C"]);
   const kv = await cluster.connect(PATIENT);
   await kv.put("a", "1");
@@ -38,7 +38,7 @@ test("acknowledged writes survive while nodes restart and the leader stops", asy
 test("two clusters can run side by side, and wrong arguments are errors", async () => {
   await using one = await startCluster();
   await using other = await startCluster({ valueBytesMax: 10 });
-  const [first, second] = [await one.connect(), await other.connect()];
+  const [first, second] = [await one.connect(PATIENT), await other.connect(PATIENT)];
   await first.put("who", "one");
   expect(await second.get("who")).toBeNull();
   await expect(second.put("long", "12345678901")).rejects.toMatchObject({ code: "TOO_LARGE" });
@@ -47,4 +47,6 @@ test("two clusters can run side by side, and wrong arguments are errors", async 
     await expect(one.addNode(id as string)).rejects.toMatchObject({ code: "BAD_REQUEST" });
   expect(one.nodeIds).toEqual(["A"]);
   await expect(startCluster({ nodes: 0 })).rejects.toMatchObject({ code: "BAD_REQUEST" });
+  for (const electionTimeoutMs of [999, 60_001, 1_500.5, "5000", null] as number[])
+    await expect(startCluster({ electionTimeoutMs })).rejects.toThrow("a whole number from 1000 to 60000");
 });
