@@ -115,6 +115,8 @@ describe("one cluster", () => {
     await Promise.all([stop("B", "SIGKILL"), stop("C", "SIGKILL")]);
     await soon(() => terminal.shell(`printf 'gone\\n${cluster}\\n' | ${recover}`));
     await startLeader();
+    // It listens before it has won. `recover` says to check who leads.
+    await soon(async () => expect((await status()).voters).toHaveLength(1));
     await Promise.all([terminal.shell(giveUpB), terminal.shell(giveUpC)]);
     await expectNodes("A");
     await expectApple();
