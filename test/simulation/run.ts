@@ -31,7 +31,9 @@ import { installVirtualTime } from "./world/virtual-time.ts";
 import { prefixesFor, type SharedWatcher, Watchers } from "./workloads/watchers.ts";
 import { World } from "./world/world.ts";
 import { hasZones, zoneAt, Zones } from "./scenarios/zones.ts";
-import { simulateParts, simulateSlots } from "./mutants/switches.ts";
+import { simulateParts, simulateSlots, simulateThresholds } from "./mutants/switches.ts";
+import { drawThresholds } from "./mutants/thresholds.ts";
+import { Holds } from "./scenarios/holds.ts";
 
 export interface RunResult {
   readonly seed: number;
@@ -84,6 +86,8 @@ export async function runSeed(seed: number, options: RunOptions = {}): Promise<R
     violation = await run.toTheEnd();
   } catch (error) {
     violation = error instanceof Error ? (error.stack ?? error.message) : String(error);
+  } finally {
+    simulateThresholds();
   }
   return { seed, violation, ...run.figures() };
 }
@@ -122,6 +126,8 @@ class Run {
     this.#scenario = (options.scenario ?? anyScenario)(streamsOf(seed)("scenario"));
     simulateSlots(this.#scenario.slots);
     simulateParts(this.#scenario.partKeys);
+    const thresholds = { ...drawThresholds(streamsOf(seed)), ...this.#scenario.thresholds };
+    simulateThresholds(thresholds);
     const { collectAfterMs, awayAfterMs, replaceAfterMs, readCache, clients, alone, servedMin = 0 } = this.#scenario;
     const collects = collectAfterMs !== undefined;
     const maintenance = {
@@ -171,7 +177,7 @@ class Run {
     this.#faults = new Faults(this.#world, this.#scenario);
     if (this.#scenario.zones ?? hasZones(seed)) this.#zones = new Zones(this.#world);
     this.#changesLeft = this.#scenario.changes;
-    this.#world.trace(JSON.stringify({ ...this.#scenario, timeoutsMs }));
+    this.#world.trace(JSON.stringify({ ...this.#scenario, timeoutsMs, thresholds }));
   }
 
   #underLoad({ large, bytesPerMs, slowBytesPerMs }: Load): LargeClients {
@@ -212,6 +218,8 @@ class Run {
   async #toTheEnd(): Promise<string | undefined> {
     this.#setUp();
     for (const address of COORDINATORS.slice(1, 1 + this.#scenario.standbys)) this.#world.startCoordinator(address);
+    const holds = new Holds(this.#world, this.#scenario.holds);
+    holds.begin();
     this.#faults.begin();
     this.#zones?.loseSome();
     this.#world.etcd?.storm(true);
@@ -232,6 +240,7 @@ class Run {
     await this.#runUntil(() => quiet() || this.#world.timers.now >= stormEnds, STORM_MS_MAX * 2);
     this.#changesLeft = 0;
     this.#zones?.end();
+    holds.end();
     this.#faults.end();
     this.#world.etcd?.storm(false);
     await this.#readOnFullDisks();

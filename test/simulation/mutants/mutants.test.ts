@@ -1,8 +1,8 @@
 import fs from "node:fs";
 import vm from "node:vm";
 import { describe, expect, test } from "vitest";
-import { PART_KEYS, SLOTS } from "../../../shared/limits.ts";
-import { simulateParts, simulateSlots, switchOff } from "./switches.ts";
+import { PAGE_BYTES, PART_KEYS, SLOTS } from "../../../shared/limits.ts";
+import { simulateParts, simulateSlots, simulateThresholds, switchOff } from "./switches.ts";
 import { ALWAYS, type Mutant, MUTANTS } from "./table.ts";
 import { transform } from "./transform.ts";
 
@@ -36,6 +36,14 @@ describe("the table", () => {
     simulateSlots();
     simulateParts();
     expect([SLOTS, PART_KEYS]).toEqual([4096, 1024]);
+  });
+
+  test("lets runs lower thresholds, and refuses a name that it lacks", () => {
+    simulateThresholds({ "shared/limits.ts PAGE_BYTES": 1 });
+    expect(PAGE_BYTES).toBe(1);
+    simulateThresholds();
+    expect(PAGE_BYTES).toBe(192 * 1024);
+    expect(() => simulateThresholds({ PAGE_BYTES: 1 })).toThrow("is no threshold");
   });
 });
 

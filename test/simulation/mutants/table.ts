@@ -10,19 +10,18 @@
 // The text must occur exactly once in its file, so keep it short. If that takes context, mark the
 // text itself: `before <<text>> after`. A space matches any white space. Text and replacement have
 // no types, because they also apply to the compiled JavaScript.
+import { constantId, THRESHOLDS } from "./thresholds.ts";
 
 export type Mutant = readonly [rule: string, text: string, replacement: string];
 
 /** In place of a rule: the replacement takes the place of the text in every test. */
 export const ALWAYS = "always";
 
-/** By file. */
-export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
-  // The constants that tests set (switches.ts).
-  "shared/limits.ts": [
-    [ALWAYS, "export const SLOTS =", settable("SLOTS", "setSlots")],
-    [ALWAYS, "export const PART_KEYS =", settable("PART_KEYS", "setPartKeys")],
-  ],
+type Table = Readonly<Record<string, readonly Mutant[]>>;
+
+const ROWS: Table = {
+  // The constants that tests set (switches.ts), besides the thresholds.
+  "shared/limits.ts": [settable("shared/limits.ts", "SLOTS"), settable("shared/limits.ts", "PART_KEYS")],
   "shared/model/journal.ts": [
     [ALWAYS, "latest?.seed === seed", "latest?.seed === seed && latest.slots === SLOTS"],
     [ALWAYS, "{ seed, nameOf }", "{ seed, nameOf, slots: SLOTS }"],
@@ -49,6 +48,14 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
     ["N12", "right === slot", "true"],
   ],
   "storage-node/core/slots.ts": [
+    // A drawn threshold can be below the weight of an absent key or a counter, which are never large.
+    [
+      ALWAYS,
+      "weight > valueBytesMax",
+      `(valueBytesMax > 100
+         ? weight > valueBytesMax
+         : result.value?.length >= valueBytesMax && Number.isNaN(Number(result.value)))`,
+    ],
     ["N3", "<<wait.raiseTo(this.#control.appended)>>; // N3", "undefined"],
     ["N6", "control.compareStamp(slot, stamp) >= 0", "true"],
     ["N6-raise", "<<forEachStamp(op, note)>>; // N6", 'op.op === "seal" && forEachStamp(op, note)'],
@@ -354,8 +361,17 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
   ],
 };
 
-/** Declares a constant as a variable, with a setter that restores the real value by default. */
-function settable(name: string, setter: string): string {
-  const real = `REAL_${name}`;
-  return `export function ${setter}(value = ${real}) { ${name} = value; } let ${real}; export let ${name} = ${real} =`;
+/** By file. */
+export const MUTANTS: Table = Object.fromEntries(
+  Object.keys({ ...ROWS, ...THRESHOLDS }).map((file) => {
+    const thresholds = Object.keys(THRESHOLDS[file] ?? {}).map((name) => settable(file, name));
+    return [file, [...(ROWS[file] ?? []), ...thresholds]];
+  }),
+);
+
+/** Declares a constant as a variable, and registers a setter that restores it by default. */
+function settable(file: string, name: string): Mutant {
+  const setter = `["${constantId(file, name)}", (value = REAL_${name}) => (${name} = value)]`;
+  const register = `(globalThis.holdfastSetters ??= []).push(${setter})`;
+  return [ALWAYS, `const ${name} =`, `let ${name} = ${register}, REAL_${name} = ${name} =`];
 }

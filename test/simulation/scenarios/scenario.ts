@@ -10,6 +10,7 @@ import type { ClientPlan } from "../workloads/clients.ts";
 import { COUNTER } from "../workloads/operations.ts";
 import type { LargePlan } from "../workloads/large-clients.ts";
 import type { TransactorPlan } from "../workloads/transactors.ts";
+import type { Constants } from "../mutants/thresholds.ts";
 
 export interface Scenario {
   readonly slots: number;
@@ -40,6 +41,10 @@ export interface Scenario {
   readonly lateness: number;
   /** Chance that a heartbeat is overtaken by the next ones. Default: 0. */
   readonly lateHeartbeats?: number;
+  /** Chance that a message is held (holds.ts). Default: drawn. */
+  readonly holds?: number;
+  /** Thresholds that are set instead of drawn (mutants/thresholds.ts). */
+  readonly thresholds?: Constants;
   readonly delayMsMax: number;
   readonly syncMsMax: number;
   /** Longest time that a node stays down. */

@@ -69,6 +69,8 @@ interface End {
   readonly bytesPerMs: number;
   /** The stream of the link in this direction. */
   readonly random: Random;
+  /** While above 0, messages for this end wait. */
+  holds: number;
   closed: boolean;
 }
 
@@ -88,6 +90,10 @@ export class Connection {
 
   get open(): boolean {
     return !this.#broken;
+  }
+
+  endAt(name: string): End {
+    return this.server.process.name === name ? this.server : this.client;
   }
 
   send(from: Process, message: object): void {
@@ -134,6 +140,8 @@ export class Network {
    * ms later.
    */
   intercept: ((passing: Passing) => "lost" | number | undefined) | undefined;
+  /** Sees every message, too, and leaves `intercept` to faults and scripts. */
+  onSend: ((passing: Passing) => void) | undefined;
 
   constructor(timers: Timers, stream: Streams) {
     this.#timers = timers;
@@ -184,6 +192,21 @@ export class Network {
   unblock(from: string, to: string): void {
     const direction = `${from}>${to}`;
     this.#blocked.delete(direction);
+    this.#resume(direction);
+  }
+
+  /** Holds this message's direction of its connection. @returns a function that ends the hold */
+  hold({ from, to, connection }: Passing): () => void {
+    const receiver = connection.endAt(to);
+    receiver.holds++;
+    return () => {
+      receiver.holds--;
+      this.#resume(`${from}>${to}`);
+    };
+  }
+
+  /** Messages that a partition or a hold still stops wait again, in their order. */
+  #resume(direction: string): void {
     const held = this.#held.filter((one) => one.direction === direction);
     this.#held = this.#held.filter((one) => one.direction !== direction);
     for (const { resume } of held) resume();
@@ -212,13 +235,16 @@ export class Network {
       this.#timers.after(random() * this.faults.delayMsMax, () => connection.break());
     }
     const passing = { from: sender.process.name, to: receiver.process.name, message, connection };
+    this.onSend?.(passing);
     const fate = this.intercept?.(passing) ?? this.#lateHeartbeat(message, random);
     if (fate === "lost") return;
     const { now } = this.#timers;
     if (fate !== undefined) {
       const transmission: Transmission = { message, leavesAt: now, arrivesAt: now + fate, cancelled: false };
       // Later messages overtake it, as if it had come over an older connection.
-      this.#timers.after(fate, () => this.#arrive(connection, sender, { ...receiver, closed: false }, transmission));
+      this.#timers.after(fate, () =>
+        this.#arrive(connection, sender, { ...receiver, holds: 0, closed: false }, transmission),
+      );
       return;
     }
     receiver.leavesAt = Math.max(receiver.leavesAt, now);
@@ -234,7 +260,7 @@ export class Network {
 
   /** Delivers a message that `intercept` has held back, even if its connection has broken since. */
   deliver({ to, message, connection }: Passing): void {
-    const { process, life, side } = connection.server.process.name === to ? connection.server : connection.client;
+    const { process, life, side } = connection.endAt(to);
     process.inLife(life, () => side.line(connection, message));
   }
 
@@ -253,7 +279,7 @@ export class Network {
   #arrive(connection: Connection, sender: End, receiver: End, transmission: Transmission): void {
     if (transmission.cancelled) return;
     const direction = `${sender.process.name}>${receiver.process.name}`;
-    if (this.#blocked.has(direction)) {
+    if (receiver.holds > 0 || this.#blocked.has(direction)) {
       this.#held.push({ direction, resume: () => this.#arrive(connection, sender, receiver, transmission) });
       return;
     }
@@ -317,6 +343,7 @@ function end(process: Process, side: Side, random: Random, bytesPerMs = Number.P
     busyUntil: 0,
     bytesPerMs,
     random,
+    holds: 0,
     closed: false,
   };
 }

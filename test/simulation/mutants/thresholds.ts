@@ -1,0 +1,72 @@
+// The size thresholds and table bounds that each run draws, as FoundationDB draws its knobs. The
+// simulator's values have a few characters and its slots a few keys, so with the real constants
+// they would never take the paths for large values, further pages or full tables.
+//
+// table.ts makes each of them a variable. A constant that is derived from one keeps its real value.
+import { chance, pick, type Streams } from "../world/random.ts";
+
+/** By file and name, the values that a run may have instead of the real one. */
+export const THRESHOLDS: Readonly<Record<string, Readonly<Record<string, readonly number[]>>>> = {
+  "shared/limits.ts": {
+    READ_CACHE_BYTES: [1_000, 4_000],
+    JOURNAL_BYTES_MAX: [100, 1_000],
+    BATCH_LINE_BYTES: [400, 2_000],
+    PAGE_KEYS_UNDER_LOAD: [1, 3],
+    PAGE_BYTES: [1, 300],
+    MOVE_KEYS_MAX: [1, 5],
+    FIRST_MOVE_KEYS_MAX: [1],
+    WATCH_SIBLINGS_BYTES_MAX: [100],
+  },
+
+  "coordinator/core/leader.ts": { CLIENTS_FIRST_MS: [0, 100] },
+  "coordinator/core/rebalance/migrate.ts": { SLOTS_HELD_UNDER_LOAD: [2, 8] },
+  "coordinator/core/repair/anti-entropy.ts": { KEYS_LISTED_MAX: [2], SLOTS_AT_ONCE: [4] },
+  "coordinator/core/repair/repair.ts": { KEYS_AT_ONCE: [1] },
+  "coordinator/core/repair/settle.ts": { KEYS_AT_ONCE: [2] },
+  "coordinator/core/replicas/link.ts": { BULK_BYTES_MIN: [1, 3, 4, 64], LARGE_READS_MAX: [2] },
+  "coordinator/core/replicas/value-groups.ts": { GROUP_BYTES: [1, 20] },
+  "coordinator/core/scan/count.ts": { PARTS_AT_ONCE: [1, 2] },
+  "coordinator/core/scan/list-window.ts": { SEARCHED_SLOTS_MAX: [2, 8] },
+  "coordinator/core/scan/scan.ts": { NODE_LIMIT_MIN: [1], READS_AT_ONCE: [1] },
+  "coordinator/core/transactions/number-adds.ts": { LISTED_KEYS_MAX: [1, 3] },
+  "coordinator/core/transactions/read-keys.ts": { CONCURRENT_READS_MAX: [1, 2] },
+  "coordinator/core/transactions/transaction.ts": { DEFERRED_BYTES_MAX: [0, 100] },
+  "coordinator/core/watch/catch-up-queue.ts": { MERGED_MIN: [2] },
+  "coordinator/core/watch/catch-up.ts": { READS_AT_ONCE: [1, 2] },
+  "coordinator/core/watch/change-lines.ts": { GENERATION_MS: [0] },
+  "coordinator/core/watch/watches.ts": { UNBATCHED_CHANGES_MAX: [0] },
+
+  "storage-node/core/direct-reads.ts": { CLIENT_READ_BYTES_MAX: [1, 3] },
+  "storage-node/core/transfer.ts": { CHUNK_FIRST: [1, 2], CHUNK: [2] },
+  "storage-node/engine/engine.ts": { PASSED_MAX: [1, 3] },
+
+  "shared/client/connection/calls.ts": { LARGE_BYTES_MIN: [1, 100] },
+  "shared/client/connection/session.ts": { IN_FLIGHT_MAX_DEFAULT: [8] },
+  "shared/client/connection/wire.ts": { LINE_OPS_MAX: [2] },
+  "shared/client/reads/quorum-read.ts": { ROWS_MAX: [1, 2] },
+  "shared/client/requests/bulk.ts": { OPERATIONS_MAX: [1, 2] },
+  "shared/client/streams/delete.ts": { PAGE_KEYS: [2, 8] },
+  "shared/client/streams/look-up.ts": { PAGE_KEYS: [1, 3] },
+};
+
+/** By `constantId`. */
+export type Constants = Readonly<Record<string, number>>;
+
+/** A run lowers this share of the thresholds. One small bound often hides the next (swarm testing). */
+const SHARES = [0, 0.2, 0.5, 0.8] as const;
+
+export function constantId(file: string, name: string): string {
+  return `${file} ${name}`;
+}
+
+export function drawThresholds(stream: Streams): Constants {
+  const share = pick(stream("thresholds"), SHARES);
+  const drawn: Record<string, number> = {};
+  for (const [file, constants] of Object.entries(THRESHOLDS)) {
+    for (const [name, values] of Object.entries(constants)) {
+      const id = constantId(file, name);
+      if (chance(stream(id), share)) drawn[id] = pick(stream(id), values)!;
+    }
+  }
+  return drawn;
+}
