@@ -64,8 +64,16 @@ export function checkHistory(operations: readonly Operation[], options: CheckOpt
   for (const [key, ofKey] of groupByKey(operations)) {
     validate(key, ofKey);
     const verdict = checkKey(ofKey, stepsMax);
-    if (verdict.kind === "violation")
-      return { ok: false, key, explanation: explain(key, ofKey, stepsMax, verdict.reason) };
+    if (verdict.kind === "violation") {
+      return {
+        ok: false,
+        key,
+        // On demand, because it repeats the search many times.
+        get explanation() {
+          return explain(key, ofKey, stepsMax, verdict.reason);
+        },
+      };
+    }
     if (verdict.kind === "undecided") undecided ??= key;
   }
   return undecided === undefined ? { ok: true, operations: operations.length } : { undecided: true, key: undecided };
