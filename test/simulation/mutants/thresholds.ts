@@ -8,7 +8,7 @@ import { chance, pick, type Streams } from "../world/random.ts";
 /** By file and name, the values that a run may have instead of the real one. */
 export const THRESHOLDS: Readonly<Record<string, Readonly<Record<string, readonly number[]>>>> = {
   "shared/limits.ts": {
-    READ_CACHE_BYTES: [1_000, 4_000],
+    READ_CACHE_BYTES: [3_400], // a smaller one would take no entry
     JOURNAL_BYTES_MAX: [100, 1_000],
     BATCH_LINE_BYTES: [400, 2_000],
     PAGE_KEYS_UNDER_LOAD: [1, 3],
