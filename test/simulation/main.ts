@@ -6,6 +6,9 @@ import { grouped, recordResult } from "../support/record-result.ts";
 import { hitRateAtLeast, PLANTED_BUGS } from "./scenarios/planted-bugs.ts";
 import { SHAPES, type Shape } from "./scenarios/shapes.ts";
 import { runSeed, type RunOptions, type RunResult } from "./run.ts";
+import { takeGaps } from "./reach/coverage.ts";
+import { REASONS } from "./reach/reasons.ts";
+import { reportOf } from "./reach/report.ts";
 
 const RULES = PLANTED_BUGS.flatMap(({ without }) => without);
 /** Events that are shown with a violation. */
@@ -21,6 +24,7 @@ interface Flags {
   readonly json?: boolean;
   readonly etcd?: boolean;
   readonly hitRate?: boolean;
+  readonly unreached?: boolean;
   readonly record?: boolean;
   readonly without: string[];
   readonly shape: Shape | "all";
@@ -49,6 +53,7 @@ export async function main(argv: readonly string[]): Promise<void> {
     )
     .option("--etcd", "let an etcd elect the leader, which is down at times, and not voters")
     .option("--hit-rate", "with --without: run all seeds, and count those that find a violation")
+    .addOption(new Option("--unreached", "report the code that no seed has executed").conflicts(["json", "hitRate"]))
     .option("--json", "print one JSON object per seed")
     .option("--record", "write the result into docs/guarantees.md")
     .addHelpText(
@@ -63,6 +68,7 @@ export async function main(argv: readonly string[]): Promise<void> {
   if (given.from === undefined && given.seed === undefined) process.stderr.write(`fresh seeds: --from ${flags.from}\n`);
   if (flags.hitRate === true) return await measureHitRate(flags);
   process.exitCode = await (flags.seed === undefined ? many(flags) : one(Number(flags.seed), flags));
+  if (flags.unreached === true) process.stdout.write(`${reportOf(await takeGaps(), REASONS)}\n`);
 }
 
 /** The kind of scenario that finds a bug without these rules. */

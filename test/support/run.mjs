@@ -54,6 +54,8 @@ if (command === "build") {
   const entry = `test/${command}/main.js`;
   await prepare(WITH_TESTS, entry);
   if (command === "simulation") (await import("../../dist/test/simulation/mutants/loader.js")).registerLoader();
+  if (args.includes("--unreached"))
+    await (await import("../../dist/test/simulation/reach/coverage.js")).startCoverage();
   await runMain(entry, args);
 } else {
   process.stderr.write(`usage: run.mjs build | package | test <suite> | versions | ${RUNNERS.join(" | ")}\n`);
