@@ -32,6 +32,8 @@ export class WatchedCopy {
   /** The changes that it has received since the last reset. */
   readonly #seen = new Map<string, Seen>();
   #cursor: string | undefined;
+  /** Of a watch that began at "now": what the leader has said that this was. */
+  #start: Version | "now" | undefined;
 
   constructor(name: string, prefix: string, listener: CopyListener) {
     this.name = name;
@@ -41,6 +43,7 @@ export class WatchedCopy {
 
   /** The fields of a request that resumes the watch. */
   get request(): Message {
+    if (this.#start === "now") return { prefix: this.prefix, since: "now" };
     return { prefix: this.prefix, ...(this.#cursor !== undefined && resumeFields(this.#cursor)) };
   }
 
@@ -50,14 +53,32 @@ export class WatchedCopy {
 
   dropCursor(): void {
     this.#cursor = undefined;
+    this.#start = undefined;
   }
 
-  /** Takes the reset and the changes of a line. */
+  /** Forgets all keys. From its next request on, it only has to know those that change. */
+  startAtNow(): void {
+    this.#seen.clear();
+    this.dropCursor();
+    this.#start = "now";
+  }
+
+  /** Whether it must know a key. @param other A watch of all keys */
+  covers(key: string, other: WatchedCopy): boolean {
+    if (!key.startsWith(this.prefix) || this.#start === "now") return false;
+    return !this.#start || this.#seen.has(key) || compare(other.#newest.get(key) ?? ZERO, this.#start) > 0;
+  }
+
+  /** Takes the start, the reset and the changes of a line. */
   received(line: Message): void {
     if (line["rewound"] === true) this.#listener.violated(`W7: ${this.name} was reset, and no history was lost`);
     if (line["reset"] === true) {
       this.#seen.clear();
       this.dropCursor();
+    }
+    if (line["start"] !== undefined) {
+      this.#cursor = withTimeline(line["start"] as string, line["timeline"] as string | undefined);
+      this.#start = parseCursor(this.#cursor)?.version;
     }
     for (const change of (line["changes"] ?? []) as readonly Change[]) this.#changed(change);
   }

@@ -14,7 +14,7 @@ import { type CopyListener, type Marked, shown, WatchedCopy } from "./watched-co
 const SILENT_MS_MAX = 3_000;
 const CHECK_MS = 500;
 const RECONNECT_MS_MAX = 300;
-const ACTIONS = ["pause", "pause", "pause", "resume elsewhere", "start over", "cursor", "reconnect"] as const;
+const ACTIONS = ["pause", "pause", "pause", "resume elsewhere", "start over", "now", "cursor", "reconnect"] as const;
 const ACTION_MS_MAX = 300;
 const PAUSE_MS_MAX = 1_500;
 /** The id of the request whose answers carry the changes. */
@@ -62,7 +62,7 @@ export class Watchers {
 
   /** Describes the first watch that has another value for the key. */
   wrongAbout(key: string, value: unknown): string | undefined {
-    const wrong = this.#copies.find((copy) => key.startsWith(copy.prefix) && copy.valueOf(key) !== value);
+    const wrong = this.#copies.find((copy) => copy.covers(key, this.#copies[0]!) && copy.valueOf(key) !== value);
     if (!wrong) return undefined;
     return `W1: ${wrong.name} believes that ${key} is ${shown(wrong.valueOf(key))}, and it is ${shown(value)}`;
   }
@@ -155,6 +155,7 @@ export class SharedWatcher {
     if (action === "reconnect") return this.#link.reconnect();
     if (action === "cursor") return this.#send({ op: "getcursor" });
     if (action === "start over") this.#copies[index]?.dropCursor();
+    if (action === "now" && index > 0) this.#copies[index]?.startAtNow(); // the first has whole snapshots
     if (action !== "pause") return this.replace(index);
     this.setPaused(index, true);
     this.#world.timers.after(random() * PAUSE_MS_MAX, () => this.setPaused(index, false));
