@@ -6,6 +6,7 @@
 // replicas must converge, and a partition that stays busy must lose its garbage. Every key is read once more, and the histories are checked.
 import { setImmediate as nextIteration } from "node:timers/promises";
 import { ApplicationClients } from "./workloads/applications.ts";
+import { Operator } from "./workloads/operator.ts";
 import { Churn } from "./workloads/churn.ts";
 import { Clients } from "./workloads/clients.ts";
 import { DirectReads } from "./workloads/direct-reads.ts";
@@ -220,6 +221,8 @@ class Run {
     for (const address of COORDINATORS.slice(1, 1 + this.#scenario.standbys)) this.#world.startCoordinator(address);
     const holds = new Holds(this.#world, this.#scenario.holds);
     holds.begin();
+    const operator = new Operator(this.#world, this.#keys);
+    operator.start();
     this.#faults.begin();
     this.#zones?.loseSome();
     this.#world.etcd?.storm(true);
@@ -241,11 +244,13 @@ class Run {
     this.#changesLeft = 0;
     this.#zones?.end();
     holds.end();
+    operator.stop();
     this.#faults.end();
     this.#world.etcd?.storm(false);
     await this.#readOnFullDisks();
     this.#faults.freeSpace();
     await this.#calm();
+    await this.#answers(operator);
     if (this.#churn) await this.#keepsUp(this.#churn);
     const missed = await this.#pubsub?.finish();
     if (missed !== undefined) return missed;
@@ -415,6 +420,13 @@ class Run {
     if (world.lost.size === 0) return;
     this.#keys = this.#keys.filter((key) => isServed(world, key));
     this.#allKeys = this.#allKeys.filter((key) => isServed(world, key));
+  }
+
+  async #answers(operator: Operator): Promise<void> {
+    const { timers } = this.#world;
+    const until = timers.now + CALM_MS_MAX;
+    await this.#runUntil(() => operator.unanswered.length === 0 || timers.now > until, CALM_MS_MAX * 2);
+    if (timers.now > until) throw new Error(`no answer without faults: ${JSON.stringify(operator.unanswered)}`);
   }
 
   /** The garbage of now must disappear while its partition is busy, and no deleted key return. */

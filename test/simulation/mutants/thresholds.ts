@@ -28,6 +28,7 @@ export const THRESHOLDS: Readonly<Record<string, Readonly<Record<string, readonl
   "coordinator/core/scan/count.ts": { PARTS_AT_ONCE: [1, 2] },
   "coordinator/core/scan/list-window.ts": { SEARCHED_SLOTS_MAX: [2, 8] },
   "coordinator/core/scan/scan.ts": { NODE_LIMIT_MIN: [1], READS_AT_ONCE: [1] },
+  "coordinator/core/sequencer/ttl-throttle.ts": { THROTTLED_FROM_MS: [200] },
   "coordinator/core/transactions/number-adds.ts": { LISTED_KEYS_MAX: [1, 3] },
   "coordinator/core/transactions/read-keys.ts": { CONCURRENT_READS_MAX: [1, 2] },
   "coordinator/core/transactions/transaction.ts": { DEFERRED_BYTES_MAX: [0, 100] },
