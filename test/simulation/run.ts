@@ -21,7 +21,9 @@ import { wrongCountIn } from "./checkers/counts.ts";
 import { damagedNodes } from "./checkers/damage.ts";
 import { garbageIn } from "./checkers/garbage.ts";
 import { Counter } from "./workloads/counters.ts";
-import { Scanner } from "./workloads/scanners.ts";
+import { FreshKeys } from "./workloads/scans/fresh-keys.ts";
+import { Scanner } from "./workloads/scans/scanners.ts";
+import { Outages } from "./scenarios/outages.ts";
 import { type BeginReading, QuorumReader } from "./workloads/quorum-readers.ts";
 import { between, chance, pick, type Random, streamsOf } from "./world/random.ts";
 import { differenceOf, heldForGood, isEqual, isServed, missingCopy, wrongAddress } from "./checkers/replicas.ts";
@@ -109,6 +111,7 @@ class Run {
   readonly #sharedWatcher: SharedWatcher;
   readonly #quorumReaders: readonly QuorumReader[];
   readonly #scanners: readonly Scanner[] = [];
+  readonly #freshKeys: FreshKeys | undefined;
   readonly #counter: Counter | undefined;
   #keys: readonly string[];
   /** Includes the keys of transactions and applications. */
@@ -167,14 +170,14 @@ class Run {
     this.#quorumReaders = [1, 2].map(
       (number) => new QuorumReader(this.#world, number, { keys: readKeys, begin: this.#beginReading }),
     );
-    const { scanned, counted } = this.#scenario;
+    if (this.#transactors) this.#transactors.onCommitted = (key) => this.#readAfterCommit(key);
+    const { scanned, counted, freshKeys } = this.#scenario;
+    if (freshKeys !== undefined) this.#freshKeys = new FreshKeys(this.#world, freshKeys);
     if (counted !== undefined) this.#counter = new Counter(this.#world, counted, this.#keys);
     this.#watchers = new Watchers(this.#world, ["", scanned ?? this.#keys[0] ?? ""], this.#transactors?.marked);
     this.#sharedWatcher = this.#watchers.share(prefixesFor([...(scanned ? [scanned] : []), ...readKeys]));
     if (scanned !== undefined)
-      this.#scanners = [3, 4].map(
-        (number) => new Scanner(this.#world, number, scanned, this.#keys, this.#beginReading),
-      );
+      this.#scanners = [3, 4].map((number) => new Scanner(this.#world, number, scanned, readKeys, this.#beginReading));
     this.#faults = new Faults(this.#world, this.#scenario);
     if (this.#scenario.zones ?? hasZones(seed)) this.#zones = new Zones(this.#world);
     this.#changesLeft = this.#scenario.changes;
@@ -192,8 +195,12 @@ class Run {
     return ({ value, version }) => handle.ok({ result: value === null ? { value } : { value, version } });
   };
 
+  #readAfterCommit(key: string): void {
+    for (const reader of this.#quorumReaders) reader.readAfterWrite(key);
+  }
+
   get #clientsDone(): boolean {
-    const all = [this.#clients, this.#large, this.#transactors, this.#applications];
+    const all = [this.#clients, this.#large, this.#transactors, this.#applications, this.#freshKeys];
     return all.every((clients) => clients?.done !== false);
   }
 
@@ -224,6 +231,8 @@ class Run {
     const operator = new Operator(this.#world, this.#keys);
     operator.start();
     this.#faults.begin();
+    const outages = this.#scenario.outages === true ? new Outages(this.#world) : undefined;
+    outages?.begin();
     this.#zones?.loseSome();
     this.#world.etcd?.storm(true);
     this.#clients.start();
@@ -237,11 +246,13 @@ class Run {
     if (this.#scenario.directReadEveryMs !== undefined) this.#directReads.start(this.#scenario.directReadEveryMs);
     for (const reader of [...this.#quorumReaders, ...this.#scanners]) reader.start();
     this.#counter?.start();
+    this.#freshKeys?.start();
     this.#changeLater();
     const stormEnds = this.#world.timers.now + STORM_MS_MAX;
     const quiet = (): boolean => this.#clientsDone && !this.#changing && this.#changesLeft <= 0;
     await this.#runUntil(() => quiet() || this.#world.timers.now >= stormEnds, STORM_MS_MAX * 2);
     this.#changesLeft = 0;
+    outages?.end();
     this.#zones?.end();
     holds.end();
     operator.stop();
@@ -265,7 +276,7 @@ class Run {
     if (this.#clients.disorder !== undefined) return this.#clients.disorder;
     const wrong = this.#applications?.violation((key) => this.#mustRead(key)?.["value"] ?? null);
     if (wrong !== undefined) return wrong;
-    const disorder = this.#transactors?.violation();
+    const disorder = this.#transactors?.violation() ?? this.#freshKeys?.violation();
     if (disorder !== undefined) return disorder;
     if (this.#watchers.violation !== undefined) return this.#watchers.violation;
     for (const { violation } of this.#scanners) if (violation !== undefined) return violation;

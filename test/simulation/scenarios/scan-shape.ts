@@ -1,5 +1,6 @@
-// The shape in which keys come and go beneath a scan. The others are in shapes.ts.
-import { pick, type Random } from "../world/random.ts";
+// The shapes for scans and direct reads. The others are in shapes.ts.
+import { constantId } from "../mutants/thresholds.ts";
+import { between, pick, type Random } from "../world/random.ts";
 import { quiet, type Scenario } from "./scenario.ts";
 
 /** A key that is listed with a tombstone often has a value when it is read (C12). */
@@ -15,5 +16,53 @@ export function flickering(random: Random): Scenario {
     faults: ["lose writes"],
     faultEveryMs: pick(random, [200, 1_000]),
     delayMsMax: pick(random, [3, 20]),
+  };
+}
+
+/**
+ * Direct reads follow commits, while journals, keys and reads overtake each other (Q3). Every value
+ * counts as large, so it takes the second connection, and its journal is emptied at once.
+ */
+export function overtaking(random: Random): Scenario {
+  const scenario = quiet(random, 1);
+  return {
+    ...scenario,
+    zones: false,
+    clients: { ...scenario.clients, clients: 1, operations: 5 },
+    transactors: { clients: between(random, 1, 2), operations: 80, pauseMsMax: 20, timeoutsMs: [1_000], retryMsMax: 0 },
+    thresholds: {
+      [constantId("storage-node/core/direct-reads.ts", "CLIENT_READ_BYTES_MAX")]: 16 * 1024,
+      [constantId("coordinator/core/replicas/link.ts", "BULK_BYTES_MIN")]: 1,
+      [constantId("shared/limits.ts", "JOURNAL_BYTES_MAX")]: 1,
+      [constantId("coordinator/core/transactions/transaction.ts", "DEFERRED_BYTES_MAX")]: 0,
+    },
+    holds: pick(random, [0.05, 0.15]),
+    faults: ["break connections", "crash node"],
+    faultEveryMs: pick(random, [0, 0, 1_000]),
+    downMsMax: 300,
+    delayMsMax: 1,
+    syncMsMax: 1,
+  };
+}
+
+/** After each outage, scans and the sweep meet unread journals and unrepaired replicas (C12, E6). */
+export function returning(random: Random): Scenario {
+  const scenario = quiet(random, 1);
+  return {
+    ...scenario,
+    slots: pick(random, [8, 32, 32]),
+    nodes: pick(random, [3, 3, 3, 5]),
+    spareNodes: 0,
+    zones: false,
+    standbys: 1,
+    clients: { ...scenario.clients, clients: 1, operations: 5 },
+    transactors: undefined,
+    freshKeys: 300,
+    outages: true,
+    thresholds: {
+      [constantId("coordinator/core/repair/expiry.ts", "ROUND_MS")]: 100,
+      [constantId("coordinator/core/leader.ts", "CLIENTS_FIRST_MS")]: pick(random, [0, 0, 5_000]),
+    },
+    syncMsMax: pick(random, [30, 60]),
   };
 }

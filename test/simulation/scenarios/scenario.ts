@@ -60,8 +60,12 @@ export interface Scenario {
   readonly replaceAfterMs: number | undefined;
   /** A client counts the keys with this prefix, which includes a partition key. */
   readonly counted?: string;
-  /** Clients scan and watch the keys with this prefix, which includes a partition key. */
+  /** Clients scan and watch the keys with this prefix. With a partition key, most scans are sorted. */
   readonly scanned?: string;
+  /** So many further keys are written twice each, and scanned (fresh-keys.ts). */
+  readonly freshKeys?: number;
+  /** Whether all processes die again and again (outages.ts). It needs a standby, and no spare node. */
+  readonly outages?: boolean;
   /** Mean time between two reads at level `one`. Undefined: none. */
   readonly directReadEveryMs?: number;
   /** Every client must get an answer to this share of its operations. Default: not checked. */

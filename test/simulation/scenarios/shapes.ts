@@ -5,7 +5,7 @@
 // random. planted-bugs.ts lists the rules that each shape exercises.
 import { APPLICATION_SHAPES } from "./application-shapes.ts";
 import { rotting } from "./damage-shape.ts";
-import { flickering } from "./scan-shape.ts";
+import { flickering, overtaking, returning } from "./scan-shape.ts";
 import type { ClientPlan } from "../workloads/clients.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
 import { COUNTER } from "../workloads/operations.ts";
@@ -353,6 +353,7 @@ function transacting(random: Random): Scenario {
     syncMsMax: pick(random, [3, 30]),
     downMsMax: 1_000,
     collectAfterMs: chance(random, 0.2) ? 1_000 : undefined,
+    ...(chance(random, 0.2) && { scanned: "" }),
   };
 }
 
@@ -562,6 +563,8 @@ export const SHAPES = {
   decimated,
   grouped,
   flickering,
+  overtaking,
+  returning,
   divided,
   counted,
   zoned,

@@ -18,6 +18,7 @@ import { isOff } from "../mutants/switches.ts";
 const EVERY_MS = 30;
 /** How long the placement is cached: one of these times. */
 const KEPT_MS = [50, 500, 3_000, 20_000];
+const LAGS_MS_MAX = [15, 40];
 /** Above every stamp. */
 const STAMP_MAX = [2 ** 32 - 1, 0];
 
@@ -41,6 +42,8 @@ export class QuorumReader {
   readonly #process: Process;
   readonly #random: Random;
   readonly #rpcs = new Map<string, RpcConnection>();
+  /** What the node has answered to the `hello` of each connection. */
+  readonly #incarnations = new WeakMap<RpcConnection, unknown>();
   #holders: Holders = new Map();
   #seed = 0;
   #askAgainAt = 0;
@@ -106,26 +109,42 @@ export class QuorumReader {
     return rpc;
   }
 
-  #read(key: string): void {
+  /** Like the client library, it reads only on connections whose handshake is over (Q3). */
+  #ready({ address, incarnation }: Member): RpcConnection | undefined {
+    const rpc = this.#to(address);
+    if (!this.#incarnations.has(rpc)) {
+      this.#incarnations.set(rpc, undefined);
+      rpc.ask({ op: "hello", versions: [2, 2] }, (answer) => this.#incarnations.set(rpc, answer["incarnation"]));
+    }
+    return this.#incarnations.get(rpc) === incarnation ? rpc : undefined;
+  }
+
+  /** Reads a key that has just been written. The replicas are asked at quite different moments. */
+  readAfterWrite(key: string): void {
+    // At the same instant, the reads would count as concurrent with the write.
+    for (const lagMsMax of LAGS_MS_MAX) this.#process.after(0.001, () => this.#read(key, lagMsMax));
+  }
+
+  /** @param lagMsMax How long the reader may stall after its first request. */
+  #read(key: string, lagMsMax = 0): void {
     const random = this.#random;
     const slot = slotOf(key, this.#isOlder ? this.#seed % PARTITIONED_SEED_MIN : this.#seed);
     const holders = this.#holders.get(slot);
     if (!holders) return;
-    const members = [...holders.members];
-    const needed = majority(members.length);
-    while (members.length > needed) members.splice(between(random, 0, members.length - 1), 1);
+    const rpcs = holders.members.flatMap((member) => this.#ready(member) ?? []);
+    const needed = majority(holders.members.length);
+    if (rpcs.length < needed) return;
+    while (rpcs.length > needed) rpcs.splice(between(random, 0, rpcs.length - 1), 1);
     const end = this.#begin(key, this.#number);
     const [epoch, number] = isOff("Q2-stamp") ? STAMP_MAX : holders.stamp;
     const found: (ReadResult | undefined)[] = [];
-    for (const { address, incarnation } of members) {
-      const rpc = this.#to(address);
-      let isRight = false;
-      rpc.ask({ op: "hello", versions: [2, 2] }, (answer) => (isRight = answer["incarnation"] === incarnation));
+    const ask = (rpc: RpcConnection): void =>
       rpc.ask({ op: "reads", reads: [slot, epoch, number, key, 0] }, (answer) => {
-        found.push(isRight ? foundIn(answer) : undefined);
+        found.push(foundIn(answer));
         if (found.length === needed) this.#compare(found, end);
       });
-    }
+    const first = pick(random, rpcs);
+    for (const rpc of rpcs) this.#process.after(rpc === first ? 0 : random() * lagMsMax, () => ask(rpc));
   }
 
   #compare(found: readonly (ReadResult | undefined)[], end: (reading: Reading) => void): void {

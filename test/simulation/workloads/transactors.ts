@@ -56,6 +56,8 @@ type Sent = AtomicMessage | OperationMessage;
 
 export class Transactors {
   readonly keys: readonly string[];
+  /** Called with each key of a transaction, when its client learns that it is committed. */
+  onCommitted: (key: string) => void = () => undefined;
   readonly #pair: readonly string[];
   readonly #counters: readonly string[];
   readonly #seats: readonly string[];
@@ -211,6 +213,7 @@ export class Transactors {
     record.absent = checks.flatMap(({ key, version: wanted }) => (wanted === null ? [key] : []));
     if (message.op === "atomic") record.reads = (message.checks ?? []).flatMap((check) => this.#seenBy(check));
     for (const [key, value] of record.writes) this.#known.set(key, value === null ? null : version);
+    if (message.op === "atomic") for (const key of record.writes.keys()) this.onCommitted(key);
   }
 
   /** Whether the key's tombstone may have been purged, so that its version says nothing. */

@@ -1,21 +1,22 @@
-// A client that scans a partition, page by page and in both directions. For every key, a page must
-// be as linearizable as a read (C12). So each page goes into the history of all clients as one read
-// of each key that it covers.
-import { compareKeys } from "../../../shared/model/record.ts";
-import { textOf } from "../../../shared/model/value.ts";
-import type { WireValue } from "../../../shared/model/record.ts";
-import { labelOf } from "./large-clients.ts";
-import type { Message } from "../world/network.ts";
-import { Process } from "../world/process.ts";
-import type { BeginReading } from "./quorum-readers.ts";
-import { between, chance, pick, type Random } from "../world/random.ts";
-import { RpcConnection, type World } from "../world/world.ts";
+// A client that scans keys: unsorted, and a partition also in both directions. For every key, a scan
+// must be as linearizable as a read (C12). So each sorted page, and each whole unsorted scan, goes
+// into the history of all clients as one read of each key that it covers.
+import { compareKeys } from "../../../../shared/model/record.ts";
+import { textOf } from "../../../../shared/model/value.ts";
+import type { ScannedEntry } from "../../../../shared/protocol/client-messages.ts";
+import { labelOf } from "../large-clients.ts";
+import type { Message } from "../../world/network.ts";
+import { Process } from "../../world/process.ts";
+import type { BeginReading, Reading } from "../quorum-readers.ts";
+import { between, chance, pick, type Random } from "../../world/random.ts";
+import { RpcConnection, type World } from "../../world/world.ts";
+import { scanWhole } from "./whole-scan.ts";
 
 const EVERY_MS = 150;
 const TIMEOUTS_MS = [300, 1_000];
 
 interface Page {
-  readonly entries: readonly { readonly key: string; readonly value: WireValue; readonly version: string }[];
+  readonly entries: readonly ScannedEntry[];
   readonly cursor?: string;
 }
 
@@ -52,11 +53,29 @@ export class Scanner {
     const random = this.#random;
     timers.after(random() * 2 * EVERY_MS, () => {
       if (!this.#isOn) return;
+      if (!this.#prefix.endsWith("~") || chance(random, 0.3)) return this.#scanUnsorted();
       const reverse = chance(random, 0.5);
       this.#next(
         { reverse, limit: between(random, 1, this.#keys.length) },
         reverse ? this.#keys.toReversed() : this.#keys,
       );
+    });
+  }
+
+  #scanUnsorted(): void {
+    const random = this.#random;
+    const reads = this.#keys.map((key) => ({ key, end: this.#begin(key, this.#number) }));
+    const options = {
+      prefix: this.#prefix.replace(/~$/, ""),
+      values: chance(random, 0.5),
+      limit: between(random, 1, this.#keys.length),
+      timeoutMs: pick(random, TIMEOUTS_MS),
+    };
+    scanWhole(this.#world, this.#process, options, (found) => {
+      // The history has no operation for a key that is present with some value.
+      for (const { key, end } of reads)
+        if (found && (options.values || !found.has(key))) end(readingOf(found.get(key)));
+      this.start();
     });
   }
 
@@ -80,11 +99,8 @@ export class Scanner {
         entries.map(({ key }) => key),
         left.slice(0, covered),
       );
-      for (const [index, key] of left.slice(0, covered).entries()) {
-        const found = entries.find((entry) => entry.key === key);
-        const value = found ? labelOf(textOf(found.value) ?? "") : null;
-        reads[index]?.({ value, version: found?.version ?? "" });
-      }
+      for (const [index, key] of left.slice(0, covered).entries())
+        reads[index]?.(readingOf(entries.find((entry) => entry.key === key)));
       if (cursor === undefined) this.start();
       else this.#next({ ...options, cursor }, left.slice(covered));
     });
@@ -95,4 +111,10 @@ export class Scanner {
     if (found.join(" ") === expected.join(" ")) return;
     this.violation ??= `scan: ${found.join(", ")} are not in the order or in the part of ${covered.join(", ")}`;
   }
+}
+
+function readingOf(entry: ScannedEntry | undefined): Reading {
+  return entry
+    ? { value: labelOf(textOf(entry.value) ?? ""), version: entry.version }
+    : { value: null, version: "0.0" };
 }
