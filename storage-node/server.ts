@@ -294,7 +294,7 @@ export class NodeServer {
     for (const effect of effects) {
       if (effect.type === "answer") this.#connections.get(effect.peer)?.send(effect.message);
       else if (effect.type === "call") void this.#call(effect); // only a bug rejects, and crashes
-      else if (effect.type === "disconnect") this.#connections.get(effect.peer)?.close("its token is refused");
+      else if (effect.type === "disconnect") this.#connections.get(effect.peer)?.close(effect.reason);
       else if (effect.type === "fault" || effect.type === "refused") this.#log(effect.text);
       else if (effect.type === "startEmpty") this.#startEmpty?.(effect.leader);
       else {

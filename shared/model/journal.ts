@@ -3,7 +3,7 @@
 import { assert } from "../assert.ts";
 import { slotOf } from "./hash.ts";
 import { SLOTS } from "../limits.ts";
-import type { Version, WireValue } from "./record.ts";
+import { compare, highest, RawValue, type Version, type WireValue, ZERO } from "./record.ts";
 
 /** What the transaction writes in this slot. Expiries are in ms of the cluster's time. 0: never. */
 export type JournalWrite = readonly [key: string, value: WireValue | null, expiresAt: number];
@@ -19,6 +19,35 @@ export interface JournalRecord {
   readonly writes: readonly JournalWrite[];
   /** Keys of this slot that are only checked (T3). */
   readonly checked: readonly string[];
+}
+
+/** For each key that a journal's transactions write, the id of the newest of them. */
+export type Announced = ReadonlyMap<string, Version>;
+
+const NOTHING: Announced = new Map();
+
+export function recordsIn(journal: WireValue | null): readonly JournalRecord[] {
+  const text = journal instanceof RawValue ? journal.toJSON() : journal;
+  return typeof text === "string" ? (JSON.parse(text) as readonly JournalRecord[]) : [];
+}
+
+/** A value that is no journal announces nothing: no request may end a node. */
+export function announcedIn(journal: WireValue | null): Announced {
+  if (journal === null) return NOTHING;
+  const announced = new Map<string, Version>();
+  try {
+    for (const { id, writes } of recordsIn(journal))
+      for (const [key] of writes)
+        if (typeof key === "string") announced.set(key, highest(id, announced.get(key) ?? ZERO));
+  } catch {
+    return NOTHING;
+  }
+  return announced;
+}
+
+/** The writes of a journal that its successor neither repeats nor replaces with newer ones. */
+export function droppedFrom(before: Announced, after: Announced): [key: string, id: Version][] {
+  return [...before].filter(([key, id]) => compare(after.get(key) ?? ZERO, id) < 0);
 }
 
 /** Starts with DEL, which is unlikely in a user's key and needs no escaping in JSON. */

@@ -46,9 +46,24 @@ export class DirectReads {
   valuesRead = 0;
   readonly traffic = new Traffic();
   readonly #node: NodeParts;
+  /** By connection: the generation of `OpenJournals` at its handshake. */
+  readonly #generations = new Map<number, number>();
 
   constructor(node: NodeParts) {
     this.#node = node;
+  }
+
+  connected(peer: number): void {
+    if (!this.#generations.has(peer)) this.#generations.set(peer, this.#node.registers.openJournals.generation);
+  }
+
+  disconnected(peer: number): void {
+    this.#generations.delete(peer);
+  }
+
+  /** Q3: whether the node has lost track of writes that a read on this connection may need. */
+  isOutdated(peer: number): boolean {
+    return (this.#generations.get(peer) ?? Infinity) < this.#node.registers.openJournals.generation;
   }
 
   /**
@@ -85,7 +100,7 @@ export class DirectReads {
     for (const { key, versionOnly } of reads) if (!versionOnly) this.#count(key, now); // one replica counts
     const results = found.map((result, index) => {
       const { slot, key } = reads[index] as ReadOp;
-      return this.#isInTransaction(slot, key) ? ASK_LEADER : result;
+      return this.#isInTransaction(slot, key, now) ? ASK_LEADER : result;
     });
     const time = results.some((result) => expiryIn(result) !== 0) ? this.#latestTime(now) : undefined;
     const fields = foundFields(results);
@@ -102,7 +117,7 @@ export class DirectReads {
     const { control, engine, voter } = this.#node;
     const slot = this.#slotOf(key);
     const isServed = voter.wasGreeted && control.isMember(slot) && !this.#isChanging(slot);
-    if (!isServed || this.#isInTransaction(slot, key)) return undefined;
+    if (!isServed || this.#isInTransaction(slot, key, now)) return undefined;
     const record = engine.read(slot, key, undefined, CLIENT_READ_BYTES_MAX);
     if (record?.value instanceof RawValue) return undefined; // many large ones would block the process
     this.#count(key, now);
@@ -122,8 +137,8 @@ export class DirectReads {
   }
 
   /** Q3. */
-  #isInTransaction(slot: number, key: string): boolean {
-    return this.#node.registers.openJournals.mayChange(slot, key);
+  #isInTransaction(slot: number, key: string, now: number): boolean {
+    return this.#node.registers.openJournals.mayChange(slot, key, now);
   }
 
   #count(key: string, now: number): void {

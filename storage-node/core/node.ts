@@ -67,8 +67,8 @@ export type NodeEffect =
   | { readonly type: "startEmpty"; readonly leader: string }
   /** N13: the same for a damaged table. The node refuses all further requests. */
   | ({ readonly type: "heal" } & Pick<DataOpOf<"heal">, "address" | "weight" | "seeds">)
-  /** Close the connection of a client whose token is refused. */
-  | { readonly type: "disconnect"; readonly peer: PeerNumber }
+  /** Close the connection of a client. */
+  | { readonly type: "disconnect"; readonly peer: PeerNumber; readonly reason: string }
   /** For the log: the parser failed on a request, or its token does not allow it. */
   | { readonly type: "fault"; readonly text: string }
   | { readonly type: "refused"; readonly text: string };
@@ -139,7 +139,7 @@ export class StorageNode {
     this.#healing = new Healing(engine, this.#control);
     this.#voter = new Voter(this.#control, this.#time);
     this.#tokens = new AppTokens(this.#voter, {
-      disconnect: (peer) => void this.#effects.push({ type: "disconnect", peer }),
+      disconnect: (peer) => void this.#effects.push({ type: "disconnect", peer, reason: "its token is refused" }),
       log: (text) => void this.#effects.push({ type: "refused", text }),
     });
     this.#reads = new DirectReads({
@@ -174,6 +174,7 @@ export class StorageNode {
         break;
       case "gone":
         this.#voter.connectionClosed(event.peer, now);
+        this.#reads.disconnected(event.peer);
         this.#tokens.callers.disconnected(event.peer);
         break;
       default:
@@ -293,6 +294,7 @@ export class StorageNode {
       case "reads":
         return this.#directRead(peer, line);
       case "hello": {
+        this.#reads.connected(peer);
         const facts = { tailCut: this.#engine.tailCut, zone: this.zone, grant: this.#tokens.callers.grantOf(peer) };
         return this.#answerWhenDurable(peer, line.id, hello(line, this.#control, this.#voter, facts));
       }
@@ -483,7 +485,10 @@ export class StorageNode {
 
   #directRead(peer: PeerNumber, line: NodeRequestOf<"read" | "reads">): void {
     const body = line.op === "read" ? this.#reads.single(line, this.#now) : this.#reads.batch(line, this.#now);
-    if (body === undefined) this.#park(peer, line);
+    // Checked last, because the read itself may have begun a new generation.
+    if (line.op === "reads" && this.#reads.isOutdated(peer))
+      this.#effects.push({ type: "disconnect", peer, reason: "its reads could miss a transaction" });
+    else if (body === undefined) this.#park(peer, line);
     else this.#answer(peer, line.id, body, 0);
   }
 

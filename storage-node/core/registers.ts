@@ -4,7 +4,6 @@
 
 import type { ErrorCode } from "../../shared/errors.ts";
 import { slotOf } from "../../shared/model/hash.ts";
-import { isJournal } from "../../shared/model/journal.ts";
 import { NODE_PENDING_BYTES_MAX, NODE_PENDING_WRITES_MAX } from "../../shared/limits.ts";
 import type { Mutable } from "../../shared/protocol/fields.ts";
 import type {
@@ -39,7 +38,7 @@ export class Registers {
   constructor(engine: Engine, control: Control) {
     this.#engine = engine;
     this.#control = control;
-    this.openJournals = new OpenJournals(engine, control);
+    this.openJournals = new OpenJournals(engine, control, this.#pending);
   }
 
   get pendingWrites(): number {
@@ -112,7 +111,7 @@ export class Registers {
     const pending: PendingWrite = { type: "write", slot, key, record, handle, position: 0 };
     pending.position = this.#control.write(pending);
     this.#pending.add(pending);
-    if (isJournal(key)) this.openJournals.written(slot, pending.position);
+    this.openJournals.written(pending);
     wait.raiseTo(pending.position); // N4
     return OK;
   }

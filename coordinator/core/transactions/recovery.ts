@@ -13,7 +13,7 @@
 // its journal stay undecided, and their other keys stay locked.
 import { all, type Coroutine, Future, gather, run, sleep, wait } from "../coroutine.ts";
 import type { ErrorCode } from "../../../shared/errors.ts";
-import { JOURNAL_PREFIX, type JournalRecord, type JournalWrite } from "../../../shared/model/journal.ts";
+import { JOURNAL_PREFIX, type JournalRecord, type JournalWrite, recordsIn } from "../../../shared/model/journal.ts";
 import { PAGE_KEYS_MAX, SLOTS } from "../../../shared/limits.ts";
 import type { ListedRow, ListResult, OpResult, ReadResult } from "../../../shared/protocol/node-messages.ts";
 import {
@@ -237,9 +237,8 @@ export class TransactionRecovery {
   }
 
   #adopt(slot: Slot, { value }: ReadResult): void {
-    const records = typeof value === "string" ? (JSON.parse(value) as readonly JournalRecord[]) : [];
     this.#readings.delete(slot.slot);
-    for (const record of records) this.#lockKeys(slot.slot, record);
+    for (const record of recordsIn(value)) this.#lockKeys(slot.slot, record);
     this.#slots.delete(slot);
     slot.takeOver();
   }

@@ -25,6 +25,7 @@ const ROWS: Table = {
   "shared/model/journal.ts": [
     [ALWAYS, "latest?.seed === seed", "latest?.seed === seed && latest.slots === SLOTS"],
     [ALWAYS, "{ seed, nameOf }", "{ seed, nameOf, slots: SLOTS }"],
+    ["Q3-missed", "[...before]", "[]"],
   ],
 
   // Storage nodes.
@@ -41,7 +42,8 @@ const ROWS: Table = {
   ],
   "storage-node/core/healing.ts": [["N13-late", "changed < 0", "true"]],
   "storage-node/core/voter.ts": [["N11-votes", "log[1] < mark[1]", "false"]],
-  "storage-node/core/direct-reads.ts": [["Q3", "this.#node.registers.openJournals.mayChange(slot, key)", "false"]],
+  "storage-node/core/direct-reads.ts": [["Q3", "this.#node.registers.openJournals.mayChange(slot, key, now)", "false"]],
+  "storage-node/core/open-journals.ts": [["Q3-generation", "this.#generation++", "undefined"]],
   "storage-node/core/registers.ts": [
     ["N4", "order > 0", "order !== 0"],
     ["N4-durable", "<<wait.raiseTo(pending.position)>>; // N4", "undefined"],

@@ -39,6 +39,7 @@ export const THRESHOLDS: Readonly<Record<string, Readonly<Record<string, readonl
   "coordinator/core/watch/watches.ts": { UNBATCHED_CHANGES_MAX: [0] },
 
   "storage-node/core/direct-reads.ts": { CLIENT_READ_BYTES_MAX: [1, 3] },
+  "storage-node/core/open-journals.ts": { MISSED_KEYS_MAX: [0, 1], REFUSED_MS_MAX: [5] },
   "storage-node/core/transfer.ts": { CHUNK_FIRST: [1, 2], CHUNK: [2] },
   "storage-node/engine/engine.ts": { PASSED_MAX: [1, 3] },
 

@@ -5,6 +5,7 @@ import { APPLICATION_SCRIPTS } from "./applications.ts";
 import { CLIENT_LIBRARY_SCRIPTS } from "./client-library.ts";
 import { STREAM_SCRIPTS } from "./streams.ts";
 import { COUNT_SCRIPTS } from "./counts.ts";
+import { DIRECT_READ_SCRIPTS } from "./direct-reads.ts";
 import { EXPIRY_SCRIPTS } from "./expiry.ts";
 import { FULL_DISK_SCRIPTS } from "./full-disks.ts";
 import { HANDOVER_SCRIPTS } from "./handover.ts";
@@ -26,6 +27,7 @@ export const SCRIPTS: Scripts = {
   ...CLIENT_LIBRARY_SCRIPTS,
   ...STREAM_SCRIPTS,
   ...COUNT_SCRIPTS,
+  ...DIRECT_READ_SCRIPTS,
   ...EXPIRY_SCRIPTS,
   ...FULL_DISK_SCRIPTS,
   ...HEALING_SCRIPTS,
