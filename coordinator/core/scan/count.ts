@@ -98,7 +98,7 @@ class CountPage {
     if (!slot.isRecovered) return undefined;
     // C16: the keys of a committed transaction must be written first.
     this.#hasWaited ||= yield* journals.ended(slot.slot, LIST_TIMEOUT_MS, (key) => isIn(this.#range, key));
-    const readers = readersOf(this.#leader, slot, { avoid: this.#avoid });
+    const readers = this.#readers();
     if (!this.#hasWaited || slot.held || readers.length < slot.quorum) return undefined;
     const { members, stamp } = slot;
     const range = { from: this.#from, to: this.#range.to, countAt: Math.floor(epoch.time()) };
@@ -112,6 +112,19 @@ class CountPage {
     }
     if (refused.length > 0 || slot.members !== members) return undefined;
     return answers.map((answer) => (answer as Required<ListResult>).counted);
+  }
+
+  /**
+   * C16: digests leave tombstones out, so a replica that has missed a key agrees with one that alone
+   * has its delete. While that is possible, all members have to count. Empty if they cannot.
+   */
+  #readers(): readonly NodeId[] {
+    const { hints, replicas } = this.#leader.epoch;
+    const { slot, members, inDoubt } = this.#slot;
+    const readers = readersOf(this.#leader, this.#slot, { avoid: this.#avoid });
+    const mayDiffer = !inDoubt.isEmpty || readers.some((id) => hints.has(id, slot));
+    if (!mayDiffer) return readers;
+    return members.every((id) => replicas.reaches(id) && !this.#avoid.has(id)) ? members : [];
   }
 
   /** Adds the parts of the first replica, as far as all have come. */

@@ -47,8 +47,6 @@ export interface ListedKey {
   readonly version: Version;
   readonly tombstone: boolean;
   readonly hasExpired: boolean;
-  /** Whether some replica has a value with a lower version. */
-  readonly hasOlderValue: boolean;
   /** Whether a quorum has exactly this. Then no read would find anything else (Q1). */
   readonly isAgreed: boolean;
   /** The size of the newest value. */
@@ -198,21 +196,19 @@ export function readersOf(
   return ordered.slice(0, quorum).map(({ id }) => id);
 }
 
-function merge(compared: ComparedKey, time: number): ListedKey {
+export function merge(compared: ComparedKey, time: number): ListedKey {
   const { key, rows } = compared;
   const reported = rows.filter((row) => row !== undefined);
   const newest = reported.reduce((best, row) => (compare(row[2], best[2]) > 0 ? row : best));
   const [slot, , version, isTombstone, expiresAt] = newest;
   const isAgreed = rows.every((row) => row !== undefined && equal(row[2], version));
   const [, , , , , origin, value] = reported.find((row) => row.length > 5 && equal(row[2], version)) ?? newest;
-  const hasOlderValue = reported.some((row) => row[3] === 0 && compare(row[2], version) < 0);
   return {
     slot,
     key,
     version,
     tombstone: isTombstone === 1,
     hasExpired: isExpired({ expiresAt }, time),
-    hasOlderValue,
     isAgreed,
     bytes: newestBytes(compared),
     content: value === undefined ? undefined : { value, origin: origin ?? version, expiresAt },
@@ -220,9 +216,9 @@ function merge(compared: ComparedKey, time: number): ListedKey {
 }
 
 /**
- * If one replica has a tombstone and another an older value, it is not known yet whether the delete
- * will succeed. And an expired key counts as absent only once a quorum has its tombstone (E3).
+ * C12: whether only a read can tell if the key exists. A write that not all listed replicas have may
+ * still be lost. And an expired key counts as absent only once a quorum has its tombstone (E3).
  */
-export function isUnclear({ tombstone, hasOlderValue, hasExpired }: ListedKey): boolean {
-  return tombstone ? hasOlderValue : hasExpired;
+export function isUnclear({ isAgreed, hasExpired }: ListedKey): boolean {
+  return !isAgreed || hasExpired;
 }

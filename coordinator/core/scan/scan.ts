@@ -235,17 +235,14 @@ class Page {
   /**
    * Adds what was found, until the page is full.
    *
-   * Some keys need a quorum read. In a sorted scan, those are the keys on which the replicas do not
-   * agree. Otherwise, they are all keys if the client wants values, and those that may or may not
-   * have one.
+   * Some keys need a quorum read. Those are the unclear ones, and those whose value the client wants
+   * and the listing lacks. Only a sorted scan lists values.
    */
   *#take(found: readonly ListedKey[], upTo: Position): Coroutine<Blocked | undefined> {
     const keysBefore = this.#keys.length;
     const firstSlot = this.#position.slot;
     const mustRead = (one: ListedKey): boolean =>
-      this.#range
-        ? !one.isAgreed || one.hasExpired || (this.#withValues && one.content === undefined)
-        : isUnclear(one) || (this.#withValues && !one.tombstone);
+      isUnclear(one) || (this.#withValues && !one.tombstone && one.content === undefined);
     // A key that is listed with a tombstone may have a value when it is read.
     const { taken, position } = cutAt(found, (one) => !one.tombstone || mustRead(one), this.#missing, upTo);
     const bytesToRead = (one: ListedKey): number => (mustRead(one) ? one.bytes : 0);

@@ -179,9 +179,9 @@ export class CatchUp {
   }
 
   /** The prefixes whose watchers need this key. */
-  #prefixesFor({ key, version, tombstone, hasOlderValue }: ListedKey): string[] {
+  #prefixesFor({ key, version, tombstone, isAgreed }: ListedKey): string[] {
     if (this.#range.changedSince) return this.#index.prefixesOf(key);
-    if (!this.#since) return tombstone && !hasOlderValue ? [] : this.#index.prefixesOf(key);
+    if (!this.#since) return tombstone && isAgreed ? [] : this.#index.prefixesOf(key);
     return this.#index.prefixesOf(key).filter((prefix) => compare(version, this.#sinceOf.get(prefix) ?? ZERO) >= 0);
   }
 

@@ -234,10 +234,13 @@ const ROWS: Table = {
   // Scans and counts.
   "coordinator/core/scan/count.ts": [
     ["C16", "confirmed = <<others>>.map", "[]"],
+    ["C16-hints", "!mayDiffer", "true"],
     ["C16-journal", "this.#hasWaited ||=", "this.#hasWaited = true;"],
   ],
   "coordinator/core/scan/list-window.ts": [
     ["C12", "mayDiffer ? undefined : epoch.settledUpTo()", "[epoch.number, 2 ** 40]"],
+    ["C12-hints", "members.some((id) => epoch.hints.has(id, slot.slot))", "false"],
+    ["C12-unsorted", "row !== undefined && equal(row[2], version)", "row ? equal(row[2], version) : isTombstone === 1"],
   ],
 
   // Replicas and repair.
@@ -287,6 +290,7 @@ const ROWS: Table = {
   "coordinator/core/rebalance/spread-zones.ts": [["M8", "change = <<newZones(epoch)>>", "undefined"]],
 
   // Watches.
+  "coordinator/core/watch/catch-up.ts": [["W3-tombstone", "tombstone && <<isAgreed>>", "true"]],
   "coordinator/core/watch/change-lines.ts": [["W3", "this.#admit(key, origin)", "this.#admit(key, origin) || true"]],
   "coordinator/core/watch/siblings.ts": [["W11", "other.startsWith(stem)", "true"]],
   "coordinator/core/watch/watches.ts": [

@@ -14,6 +14,7 @@ import { LEADER_SCRIPTS } from "./leader.ts";
 import { MOVE_SCRIPTS } from "./moves.ts";
 import { PUBSUB_SCRIPTS } from "./pubsub.ts";
 import { PURGE_SCRIPTS } from "./purges.ts";
+import { SCAN_SCRIPTS } from "./scans.ts";
 import type { Scripts } from "./script.ts";
 import { STORAGE_NODE_SCRIPTS } from "./storage-nodes.ts";
 import { TRANSACTION_SCRIPTS } from "./transactions.ts";
@@ -26,6 +27,7 @@ export const SCRIPTS: Scripts = {
   ...LEADER_SCRIPTS,
   ...CLIENT_LIBRARY_SCRIPTS,
   ...STREAM_SCRIPTS,
+  ...SCAN_SCRIPTS,
   ...COUNT_SCRIPTS,
   ...DIRECT_READ_SCRIPTS,
   ...EXPIRY_SCRIPTS,

@@ -1,0 +1,66 @@
+// Scripted scenarios for listings that meet a write which only one replica has (C12, C16, W3).
+import { Watchers } from "../workloads/watchers.ts";
+import { A, B, C, FIRST, type ScriptedCluster, type Scripts, step, writes } from "./script.ts";
+
+const KEY = "user~1";
+
+/**
+ * A and B have the key, and its delete reaches only A. The next leader lists A and C. Then A dies.
+ * @returns the result of `list`, and the value afterwards
+ */
+function listOrphanedDelete<Listed>(cluster: ScriptedCluster, list: () => Listed): [Listed, unknown] {
+  const { world } = cluster;
+  world.crashNode(C);
+  cluster.must({ op: "put", key: KEY, value: "kept" });
+  cluster.drop(writes({ from: FIRST, to: [B] }));
+  cluster.send({ op: "delete", key: KEY });
+  world.runFor(50);
+  world.crashNode(B);
+  world.startNode(C);
+  cluster.drop(step("digest")); // anti-entropy has not come to this slot yet
+  cluster.failOver();
+  const listed = list();
+  world.crashNode(A);
+  world.startNode(B);
+  world.runFor(3_000);
+  return [listed, cluster.get(KEY)];
+}
+
+export const SCAN_SCRIPTS: Scripts = {
+  "C12-unsorted": {
+    run: (cluster) => listOrphanedDelete(cluster, () => cluster.must({ op: "scan", prefix: "user" })["keys"]),
+    withRule: [[], "NOT_FOUND"],
+    withoutRule: [[], "kept"],
+  },
+
+  "C12-hints": {
+    run: (cluster) => listOrphanedDelete(cluster, () => cluster.must({ op: "scan", prefix: "user~" })["keys"]),
+    withRule: [[], "NOT_FOUND"],
+    withoutRule: [[], "kept"],
+  },
+
+  "C16-hints": {
+    run: (cluster) =>
+      listOrphanedDelete(cluster, () => {
+        cluster.world.runFor(1_000);
+        return cluster.must({ op: "scan", count: true, prefix: "user~" })["count"];
+      }),
+    withRule: [0, "NOT_FOUND"],
+    withoutRule: [0, "kept"],
+  },
+
+  // A full backup is such a catch-up.
+  "W3-tombstone": {
+    run: (cluster) =>
+      listOrphanedDelete(cluster, () => {
+        let keys: number | undefined;
+        new Watchers(cluster.world, ["user"], (_name, state) => {
+          keys ??= state.filter(({ value }) => value !== null).length;
+        }).start();
+        cluster.world.runUntil(() => keys !== undefined);
+        return keys;
+      }),
+    withRule: [0, "NOT_FOUND"],
+    withoutRule: [0, "kept"],
+  },
+};
