@@ -112,7 +112,9 @@ function* sweep(epoch: Epoch, sequencer: Sequencer, { first, end }: SlotRange, l
   const found = listing.keys.filter(({ compared }) => compared.slot.slot <= (cutIn ?? SLOTS));
   // Decided for all of them before the first one is deleted, because that counts as a write.
   const isSure = (key: ComparedKey): boolean => {
-    const { slot } = key.compared;
+    const { slot, stamp } = key.compared;
+    // A move may write a value that none of these lists has (M3), and may change the quorum.
+    if (slot.held || slot.stamp !== stamp) return false;
     const isQuiet = slot.issuedCount === quiet.get(slot) && !epoch.queues.busy(key.key);
     return isQuiet && newestOf(key).holders.length >= slot.quorum; // E6
   };
@@ -159,9 +161,10 @@ function expiryOf({ rows }: ComparedKey): number {
 
 /**
  * The slots in which a quorum has every write so far, with the number of those writes. In the
- * others, a write may reach the replicas after they have made their lists.
+ * others, a write may reach the replicas after they have made their lists. That includes the writes
+ * of a journal that this leader has not read yet (T7).
  */
 function quietSlots(slots: readonly Slot[]): ReadonlyMap<Slot, number> {
-  const quiet = slots.filter(({ inFlight, inDoubt }) => inFlight === 0 && inDoubt.isEmpty); // E6
+  const quiet = slots.filter(({ isRecovered, inFlight, inDoubt }) => isRecovered && inFlight === 0 && inDoubt.isEmpty); // E6
   return new Map(quiet.map((slot) => [slot, slot.issuedCount]));
 }

@@ -14,6 +14,7 @@ import { LEADER_SCRIPTS } from "./leader.ts";
 import { MOVE_SCRIPTS } from "./moves.ts";
 import { PUBSUB_SCRIPTS } from "./pubsub.ts";
 import { PURGE_SCRIPTS } from "./purges.ts";
+import { RECOVERY_SCRIPTS } from "./recovery.ts";
 import { SCAN_SCRIPTS } from "./scans.ts";
 import type { Scripts } from "./script.ts";
 import { STORAGE_NODE_SCRIPTS } from "./storage-nodes.ts";
@@ -37,6 +38,7 @@ export const SCRIPTS: Scripts = {
   ...MOVE_SCRIPTS,
   ...PURGE_SCRIPTS,
   ...TRANSACTION_SCRIPTS,
+  ...RECOVERY_SCRIPTS,
   ...WATCH_SCRIPTS,
   ...PUBSUB_SCRIPTS,
   ...APPLICATION_SCRIPTS,
