@@ -13,7 +13,13 @@
 // its journal stay undecided, and their other keys stay locked.
 import { all, type Coroutine, Future, gather, run, sleep, wait } from "../coroutine.ts";
 import type { ErrorCode } from "../../../shared/errors.ts";
-import { JOURNAL_PREFIX, type JournalRecord, type JournalWrite, recordsIn } from "../../../shared/model/journal.ts";
+import {
+  isJournal,
+  JOURNAL_PREFIX,
+  type JournalRecord,
+  type JournalWrite,
+  recordsIn,
+} from "../../../shared/model/journal.ts";
 import { PAGE_KEYS_MAX, SLOTS } from "../../../shared/limits.ts";
 import type { ListedRow, ListResult, OpResult, ReadResult } from "../../../shared/protocol/node-messages.ts";
 import {
@@ -188,9 +194,10 @@ export class TransactionRecovery {
     this.#epoch.replicas.send(node, op, { settled });
   }
 
-  /** Starts a new read if the slot has moved. */
+  /** Starts a new read if the slot has moved, but not beside a rewrite: both would be adopted. */
   #readingOf({ slot, members, stamp }: Slot): JournalRead {
     const known = this.#readings.get(slot);
+    if (known?.isWriting === true) return known;
     if (known && known.members === members && known.stamp === stamp) return known;
     const answers = new Map<NodeId, ReadResult>();
     const asked = new Set<NodeId>();
@@ -206,7 +213,9 @@ export class TransactionRecovery {
     reading.quorumAt ??= timers.now;
     const newest = highestOf(answers);
     const isComplete = answers.length === slot.members.length;
-    const isSettled = isComplete && answers.every(({ version }) => equal(version, newest.version)); // T7
+    // An earlier rewrite is sent again until a newer one replaces it (C5).
+    const isInDoubt = slot.inDoubt.all().some(({ key }) => isJournal(key));
+    const isSettled = isComplete && !isInDoubt && answers.every(({ version }) => equal(version, newest.version)); // T7
     if (isSettled) return this.#adopt(slot, newest);
     if (isUrgent) return this.#rewrite(slot, reading, newest);
     if (this.#writing >= SLOTS * BACKGROUND_SHARE) return;

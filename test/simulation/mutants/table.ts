@@ -227,6 +227,8 @@ const ROWS: Table = {
       "if (<<isSettled>>)",
       "answers.some((one) => answers.filter(({ version }) => equal(version, one.version)).length >= slot.quorum)",
     ],
+    ["T7-once", "known?.isWriting === true", "false"],
+    ["T7-doubt", "!isInDoubt", "true"],
     ["T13", "for (const { slot, isAwaited }", "return urgent;"],
     ["T13-undecided", "const isInTheWay =", "return urgent;"],
   ],
