@@ -15,12 +15,13 @@ import {
   streamOf,
 } from "../../../shared/model/stream.ts";
 import { isAdd, type StreamAdd } from "../../../shared/protocol/atomic.ts";
+import { comparePositions, type Position } from "../replicas/listing.ts";
 import { type Lister, listWindow, type WindowResult } from "../scan/list-window.ts";
 import { type Content, type Current, expiryOf } from "../sequencer/apply-update.ts";
 import type { AtomicOperation } from "../sequencer/operation.ts";
 import type { Waits } from "../sequencer/waits.ts";
 
-/** The last keys of a stream that are listed. Most or all of them may be recent tombstones. */
+/** The keys of a stream that are listed at a time. All of them may be deleted or expired. */
 const LISTED_KEYS_MAX = 128;
 const RETRY_MS = 20;
 
@@ -91,18 +92,22 @@ function* lastId(
   const to = endOfPrefix(prefix) as string;
   const range = { from: messageKey(stream, headId + 1), to, reverse: true, values: false };
   const avoid = new Set<NodeId>();
-  const request = { from: { slot }, width: 1, prefix, range, limit: LISTED_KEYS_MAX, avoid, waits };
+  const request = { width: 1, prefix, range, limit: LISTED_KEYS_MAX, avoid, waits };
+  let from: Position = { slot };
   let keepsTombstones = false;
   while (timers.now < deadline && !ticks.ended) {
-    const window: WindowResult = yield* listWindow(lister, { ...request, keepsTombstones });
-    if (window.type === "listed" && (window.found.length > 0 || window.upTo.slot > slot)) {
+    const window: WindowResult = yield* listWindow(lister, { ...request, from, keepsTombstones });
+    if (window.type === "listed" && comparePositions(window.upTo, from) !== 0) {
       const kept = window.found.filter(({ tombstone, hasExpired }) => !tombstone && !hasExpired);
       // A replica may have missed a deletion, whose tombstones the others have left out (C12).
       if (!keepsTombstones && kept.some(({ isAgreed }) => !isAgreed)) {
         keepsTombstones = true;
         continue;
       }
-      return Math.max(headId, ...kept.map(({ key }) => lastIdOf(key)).filter((id) => Number.isSafeInteger(id)));
+      const ids = kept.map(({ key }) => lastIdOf(key)).filter((id) => Number.isSafeInteger(id));
+      if (ids.length > 0 || window.upTo.slot > slot) return Math.max(headId, ...ids);
+      from = window.upTo;
+      continue;
     }
     if (window.type === "refused") for (const node of window.refusals.keys()) avoid.add(node);
     const refusal = lister.epoch.missingQuorum(slot, "write");

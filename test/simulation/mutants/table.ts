@@ -348,6 +348,7 @@ const ROWS: Table = {
   ],
   "coordinator/core/transactions/number-adds.ts": [
     ["S1", "<<continued === undefined>> ?", "false"],
+    ["S1-expired", "ids.length > 0", "window.found.length > 0"],
     ["S1-lagging", "if (<<!keepsTombstones>> &&", "false"],
   ],
   "coordinator/core/transactions/stream-ends.ts": [["S5-series", "equal(latest.version, version)", "true"]],

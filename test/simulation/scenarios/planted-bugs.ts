@@ -145,6 +145,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("P5", "publishing", "a message with an unknown outcome is sent again"),
   bug("P6", "publishing", "a message arrives on a connection that its port has replaced"),
   bug("S1", "streaming", "new messages replace those that an import has left beyond the head"),
+  bug("S1-expired", "streaming", "a page of expired chunks hides the live ones beyond the head"),
   bug("S1-lagging", "refilling", "a new stream continues the ids of a deleted one that a replica still has"),
   bug("S2", "erasing", "a writer near the leader starves a distant deletion"),
   bug("S3", "streaming", "an add with an unknown outcome is repeated", 0.12),

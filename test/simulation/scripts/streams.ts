@@ -6,7 +6,7 @@ import { sleep } from "../workloads/application.ts";
 import { libraryClient } from "../workloads/library-client.ts";
 import { Process } from "../world/process.ts";
 import { CLIENT, failure, outcomeOf, withClient } from "./client-library.ts";
-import { A, FIRST, KEY, type Script, type ScriptedCluster, type Scripts, writes } from "./script.ts";
+import { A, expirySweep, FIRST, KEY, type Script, type ScriptedCluster, type Scripts, writes } from "./script.ts";
 
 const STREAM = "chat";
 
@@ -64,6 +64,24 @@ const REFILLED: Script = {
 };
 
 export const STREAM_SCRIPTS: Scripts = {
+  // The head is set back to 1. Message 2 is still there, below a whole page of expired ones.
+  "S1-expired": {
+    run(cluster) {
+      cluster.drop(expirySweep);
+      return withClient(cluster, async (kv) => {
+        for (const text of ["first", "second"]) await kv.stream(STREAM).add(text);
+        const later = Array.from({ length: 130 }, (_, index) => messageKey(STREAM, 3 + index));
+        await Promise.all(later.map((key) => kv.put(key, "expired", { ttlMs: 50 })));
+        await kv.put(headKey(STREAM), "1");
+        await sleep(100);
+        await kv.stream(STREAM).add("new");
+        return await messagesOf(kv);
+      });
+    },
+    withRule: ["first", "second", "new"],
+    withoutRule: ["first", "new"],
+  },
+
   // An import has set the head back, and left the later messages.
   S1: {
     run(cluster) {
