@@ -233,6 +233,7 @@ class Run {
     this.#faults.begin();
     const outages = this.#scenario.outages === true ? new Outages(this.#world) : undefined;
     outages?.begin();
+    if (this.#freshKeys) this.#freshKeys.onChanged = () => outages?.strikeIfDue();
     this.#zones?.loseSome();
     this.#world.etcd?.storm(true);
     this.#clients.start();

@@ -45,24 +45,44 @@ export function overtaking(random: Random): Scenario {
   };
 }
 
-/** After each outage, scans and the sweep meet unread journals and unrepaired replicas (C12, E6). */
+/** After each outage, scans meet replicas that have missed different writes (C12). */
 export function returning(random: Random): Scenario {
   const scenario = quiet(random, 1);
   return {
     ...scenario,
-    slots: pick(random, [8, 32, 32]),
+    slots: pick(random, [4, 16]),
     nodes: pick(random, [3, 3, 3, 5]),
     spareNodes: 0,
     zones: false,
     standbys: 1,
     clients: { ...scenario.clients, clients: 1, operations: 5 },
     transactors: undefined,
-    freshKeys: 300,
-    outages: true,
-    thresholds: {
-      [constantId("coordinator/core/repair/expiry.ts", "ROUND_MS")]: 100,
-      [constantId("coordinator/core/leader.ts", "CLIENTS_FIRST_MS")]: pick(random, [0, 0, 5_000]),
+    freshKeys: {
+      keys: 300,
+      scanPauseMsMax: 0,
+      atomic: pick(random, [0, 0, 0.5]),
+      deletes: 0.7,
+      expiring: { first: 0.1, second: 0.4 },
     },
+    outages: true,
     syncMsMax: pick(random, [30, 60]),
+  };
+}
+
+/**
+ * The same while transactions make reservations last. Recovery is slow, and background work begins
+ * before its end, so the sweep meets slots whose journals are unread (E6).
+ */
+export function reserving(random: Random): Scenario {
+  return {
+    ...returning(random),
+    slots: 64,
+    nodes: 3,
+    freshKeys: { keys: 200, scanPauseMsMax: 10_000, atomic: 0.9, deletes: 0.05, expiring: { first: 1, second: 0.1 } },
+    thresholds: {
+      [constantId("coordinator/core/leader.ts", "CLIENTS_FIRST_MS")]: 0,
+      [constantId("coordinator/core/repair/expiry.ts", "ROUND_MS")]: 100,
+    },
+    syncMsMax: pick(random, [100, 150]),
   };
 }

@@ -8,6 +8,7 @@ import { between, chance, pick, type Random } from "../world/random.ts";
 import type { TopologyChange } from "../../../shared/protocol/client-messages.ts";
 import type { ClientPlan } from "../workloads/clients.ts";
 import { COUNTER } from "../workloads/operations.ts";
+import type { FreshKeyPlan } from "../workloads/scans/fresh-keys.ts";
 import type { LargePlan } from "../workloads/large-clients.ts";
 import type { TransactorPlan } from "../workloads/transactors.ts";
 import type { Constants } from "../mutants/thresholds.ts";
@@ -62,8 +63,8 @@ export interface Scenario {
   readonly counted?: string;
   /** Clients scan and watch the keys with this prefix. With a partition key, most scans are sorted. */
   readonly scanned?: string;
-  /** So many further keys are written twice each, and scanned (fresh-keys.ts). */
-  readonly freshKeys?: number;
+  /** Further keys, which are written twice each, and scanned. */
+  readonly freshKeys?: FreshKeyPlan;
   /** Whether all processes die again and again (outages.ts). It needs a standby, and no spare node. */
   readonly outages?: boolean;
   /** Mean time between two reads at level `one`. Undefined: none. */

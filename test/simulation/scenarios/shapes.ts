@@ -5,7 +5,7 @@
 // random. planted-bugs.ts lists the rules that each shape exercises.
 import { APPLICATION_SHAPES } from "./application-shapes.ts";
 import { rotting } from "./damage-shape.ts";
-import { flickering, overtaking, returning } from "./scan-shape.ts";
+import { flickering, overtaking, reserving, returning } from "./scan-shape.ts";
 import type { ClientPlan } from "../workloads/clients.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
 import { COUNTER } from "../workloads/operations.ts";
@@ -565,6 +565,7 @@ export const SHAPES = {
   flickering,
   overtaking,
   returning,
+  reserving,
   divided,
   counted,
   zoned,

@@ -20,26 +20,24 @@ const TTLS_MS = [100, 500] as const;
 const PAUSE_MS_MAX = 40;
 const LAST_SCANS_MAX = 20;
 
-/** Shares of the writes. */
-interface Mix {
+export interface FreshKeyPlan {
+  /** How many keys are created. */
+  readonly keys: number;
+  /** The longest pause between two scans. A scan hurries the recovery of each slot (T13). */
+  readonly scanPauseMsMax: number;
+  /** The shares of writes that are transactions, that delete, and that have a TTL. */
   readonly atomic: number;
   readonly deletes: number;
   readonly expiring: { readonly first: number; readonly second: number };
 }
 
-/** Each run has one: everything, keys that are soon deleted, or reservations that become lasting. */
-const MIXES: readonly [Mix, ...Mix[]] = [
-  { atomic: 0.5, deletes: 0.5, expiring: { first: 0.4, second: 0.4 } },
-  { atomic: 0, deletes: 0.8, expiring: { first: 0, second: 0.4 } },
-  { atomic: 0.8, deletes: 0, expiring: { first: 1, second: 0.1 } },
-];
-
 export class FreshKeys {
+  /** Called when the second write of a key is confirmed. */
+  onChanged: () => void = () => undefined;
   readonly #world: World;
-  readonly #count: number;
+  readonly #plan: FreshKeyPlan;
   readonly #process: Process;
   readonly #random: Random;
-  readonly #mix: Mix;
   /** The confirmed first write of each key. */
   readonly #created = new Map<string, { readonly at: number; readonly version: Version }>();
   readonly #history: Operation[] = [];
@@ -51,14 +49,12 @@ export class FreshKeys {
   readonly #shown = new Map<string, readonly (string | null)[]>();
   #running = CLIENTS;
 
-  /** @param count How many keys are created. */
-  constructor(world: World, count: number) {
+  constructor(world: World, plan: FreshKeyPlan) {
     this.#world = world;
-    this.#count = count;
+    this.#plan = plan;
     this.#process = new Process("fresh keys", world.timers);
     this.#process.start();
     this.#random = world.stream(this.#process.name);
-    this.#mix = pick(this.#random, MIXES);
   }
 
   get done(): boolean {
@@ -78,7 +74,7 @@ export class FreshKeys {
       this.#world.runUntil(() => results.length > 0);
       if (results[0] === true) {
         const verdict = checkHistory(this.#history);
-        return verdict.ok ? undefined : verdict.explanation;
+        return verdict.ok === false ? verdict.explanation : undefined;
       }
       this.#world.runFor(1_000);
     }
@@ -95,9 +91,9 @@ export class FreshKeys {
   }
 
   #nextKey(): void {
-    if (this.#keys.length === this.#count) return void this.#running--;
+    if (this.#keys.length === this.#plan.keys) return void this.#running--;
     const key = `${PREFIX}${this.#keys.length}`;
-    const second = chance(this.#random, this.#mix.deletes) ? null : "second";
+    const second = chance(this.#random, this.#plan.deletes) ? null : "second";
     this.#keys.push(key);
     this.#soon(() => this.#write(key, "first", () => this.#write(key, second, () => this.#nextKey())));
   }
@@ -107,7 +103,7 @@ export class FreshKeys {
     const world = this.#world;
     const random = this.#random;
     const write = value === null ? ({ op: "delete", key } as const) : ({ op: "put", key, value } as const);
-    const expires = value !== null && chance(random, this.#mix.expiring[value]);
+    const expires = value !== null && chance(random, this.#plan.expiring[value]);
     const change = { ...write, ...(expires && { ttlMs: pick(random, TTLS_MS) }) };
     // After an outage the leader may have to guess the time, so a TTL can end at any moment.
     const invocation = { client: 1, ...write, ...(expires && { lifetime: 0 }), invoked: this.#now };
@@ -117,19 +113,23 @@ export class FreshKeys {
       if (status === "ok") this.#history.push({ ...invocation, outcome: "ok", completed: this.#now });
       else this.#history.push({ ...invocation, outcome: "unknown", completed: null });
       this.#shown.delete(key);
-      done();
+      if (status === "ok" && value !== "first") this.onChanged();
+      // At the same instant, the next write would count as concurrent with this one.
+      this.#process.after(0.001, done);
     };
-    const request = chance(random, this.#mix.atomic) ? { op: "atomic", changes: [change] } : change;
+    const request = chance(random, this.#plan.atomic) ? { op: "atomic", changes: [change] } : change;
     world.request(request, answered, world.leader?.process.name);
   }
 
   #keepScanning(): void {
-    if (!this.done) this.#soon(() => this.#scan(chance(this.#random, 0.1), () => this.#keepScanning()));
+    if (this.done) return;
+    const scan = (): void => this.#scan(chance(this.#random, 0.1), () => this.#keepScanning());
+    this.#process.after(this.#random() * this.#plan.scanPauseMsMax, () => this.#soon(scan));
   }
 
   #scan(values: boolean, done: (isComplete: boolean) => void): void {
     const invoked = this.#now;
-    scanWhole(this.#world, this.#process, { prefix: PREFIX, values, limit: this.#count }, (found) => {
+    scanWhole(this.#world, this.#process, { prefix: PREFIX, values, limit: this.#plan.keys }, (found) => {
       if (found) for (const key of this.#keys) this.#record(key, found, invoked);
       done(found !== undefined);
     });
