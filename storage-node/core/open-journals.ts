@@ -19,7 +19,7 @@ import {
 import { compare, highest, type Version, ZERO } from "../../shared/model/record.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { Control } from "./control.ts";
-import type { PendingWrite, PendingWrites } from "./registers.ts";
+import type { PendingWrite, PendingWrites } from "./pending-writes.ts";
 
 const MISSED_KEYS_MAX = 10_000;
 /** How long the reads of a missed key are refused. The write of an aborted transaction never comes. */

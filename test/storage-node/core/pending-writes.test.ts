@@ -1,6 +1,6 @@
 // N4: the writes that are not durable yet can be found by key.
 import { expect, test } from "vitest";
-import { PendingWrites, type PendingWrite, pendingBytesOf } from "../../../storage-node/core/registers.ts";
+import { PendingWrites, type PendingWrite, pendingBytesOf } from "../../../storage-node/core/pending-writes.ts";
 import { collected } from "../../support/collect-garbage.ts";
 import { seededRandom } from "../../support/random.ts";
 
