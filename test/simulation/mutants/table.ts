@@ -268,6 +268,7 @@ const ROWS: Table = {
   "coordinator/core/repair/expiry.ts": [
     ["E6", "isQuiet && newestOf(key).holders.length >= slot.quorum", "true"],
     ["E6-recovered", "=> <<isRecovered>> &&", "true"],
+    ["E6-moved", "slot.held || slot.stamp !== stamp", "false"],
     ["E6-in-flight", "inFlight === 0 && inDoubt.isEmpty", "true"],
   ],
   "coordinator/core/repair/repair.ts": [

@@ -97,6 +97,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("E7-atomic", "expiring", "watchers get a value that a transaction wrote with a time in the past"),
   bug("E6-in-flight", "sweeping", "an expired key is deleted although it was being written again"),
   bug("E6-recovered", "reserving", "an expired key is deleted although an unread journal replaces it"),
+  bug("E6-moved", "sweeping", "an expired key is deleted although a move has brought a newer value"),
   bug("M2", "any", "operations continue while a slot is being sealed"),
   bug("M3", "lagging", "a slot moves without being reconciled"),
   bug("M7", "decimated", "slots without a majority hold up all others", 0.15),

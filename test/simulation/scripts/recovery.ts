@@ -1,4 +1,4 @@
-// Scripted scenarios for background work on a slot that a new leader has not recovered yet (E6, T7).
+// Scripted scenarios in which background work meets what an earlier leader has left (E6, T7).
 import { JOURNAL_PREFIX } from "../../../shared/model/journal.ts";
 import type { Passing } from "../world/network.ts";
 import {
@@ -50,6 +50,30 @@ export const RECOVERY_SCRIPTS: Scripts = {
     },
     withRule: "new",
     withoutRule: "NOT_FOUND",
+  },
+
+  // Only C has a newer value. While its list is late, a move spreads that value, and a client reads it.
+  "E6-moved": {
+    run(cluster) {
+      cluster.drop((passing) => passing.from === FIRST && expirySweep(passing));
+      cluster.put("old", { ttlMs: 100 });
+      cluster.drop(writes({ from: FIRST, to: [A, B] }));
+      cluster.send({ op: "put", key: KEY, value: "new" });
+      cluster.world.runFor(200);
+      const endDrop = cluster.drop(step("digest"));
+      const release = cluster.hold((passing) => passing.to === C && expirySweep(passing));
+      cluster.failOver();
+      cluster.runUntilSent(expirySweep);
+      cluster.world.runFor(50);
+      endDrop();
+      cluster.must({ op: "setreplica", rf: 2 });
+      const before = cluster.get();
+      release();
+      cluster.world.runFor(100);
+      return [before, cluster.get()];
+    },
+    withRule: ["new", "new"],
+    withoutRule: ["new", "NOT_FOUND"],
   },
 
   // The next leader rewrites the empty journal of B and C. Meanwhile a move is undone, which gives
