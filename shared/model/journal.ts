@@ -45,7 +45,7 @@ export function announcedIn(journal: WireValue | null): Announced {
   return announced;
 }
 
-/** The writes of a journal that its successor neither repeats nor replaces with newer ones. */
+/** Q3: the writes of a journal that its successor neither repeats nor replaces with newer ones. */
 export function droppedFrom(before: Announced, after: Announced): [key: string, id: Version][] {
   return [...before].filter(([key, id]) => compare(after.get(key) ?? ZERO, id) < 0);
 }

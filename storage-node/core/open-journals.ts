@@ -1,8 +1,9 @@
 // Tracks the writes that journals have announced to this node. Until it has such a write, a client
 // that reads the key has to ask the leader, because the transaction may be committed (Q3).
 //
-// That outlasts the journal. The leader removes a transaction once a quorum has its keys, which need
-// not include this node. And the other replicas of a read may have answered before the journal came.
+// That outlasts the journal. The leader removes a transaction once a quorum has its keys, which
+// need not include this node. And the other replicas of a read may have answered before the journal
+// came.
 //
 // Only reads that began before the removal depend on this, and a client begins a read only on
 // connections that have had their handshake. So the table of missed writes may be lost along with
@@ -22,7 +23,9 @@ import type { Control } from "./control.ts";
 import type { PendingWrite, PendingWrites } from "./pending-writes.ts";
 
 const MISSED_KEYS_MAX = 10_000;
-/** How long the reads of a missed key are refused. The write of an aborted transaction never comes. */
+/**
+ * How long the reads of a missed key are refused. The write of an aborted transaction never comes.
+ */
 const REFUSED_MS_MAX = 10_000;
 
 interface MissedWrite {

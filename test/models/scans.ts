@@ -1,9 +1,9 @@
 // One key across failovers: puts, deletes, reads with read repair (C5, C6), anti-entropy and its
 // hints (C9), and scans (C12), which the real `merge` and `isUnclear` judge.
 //
-// A version is an index into `writes`, and 0 is no record. Any write that was ever sent may reach any
-// replica whose fence allows it (N2). Only an answer can show that, so it arrives just before one. A
-// missed write leaves no hint, which is weaker than the code. One request reads at a time.
+// A version is an index into `writes`, and 0 is no record. Any write that was ever sent may reach
+// any replica whose fence allows it (N2). Only an answer can show that, so it arrives just before
+// one. A missed write leaves no hint, which is weaker than the code. One request reads at a time.
 //
 // Invariant: no answer is older than what was confirmed or answered before its request began.
 import type { ComparedKey } from "../../coordinator/core/replicas/listing.ts";

@@ -115,8 +115,8 @@ class CountPage {
   }
 
   /**
-   * C16: digests leave tombstones out, so a replica that has missed a key agrees with one that alone
-   * has its delete. While that is possible, all members have to count. Empty if they cannot.
+   * C16: digests leave tombstones out, so a replica that has missed a key agrees with one that
+   * alone has its delete. While that is possible, all members have to count. Empty if they cannot.
    */
   #readers(): readonly NodeId[] {
     const { hints, replicas } = this.#leader.epoch;

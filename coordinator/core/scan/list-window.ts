@@ -216,8 +216,8 @@ export function merge(compared: ComparedKey, time: number): ListedKey {
 }
 
 /**
- * C12: whether only a read can tell if the key exists. A write that not all listed replicas have may
- * still be lost. And an expired key counts as absent only once a quorum has its tombstone (E3).
+ * C12: whether only a read can tell if the key exists. A write that not all listed replicas have
+ * may still be lost. And an expired key counts as absent only once a quorum has its tombstone (E3).
  */
 export function isUnclear({ isAgreed, hasExpired }: ListedKey): boolean {
   return !isAgreed || hasExpired;

@@ -235,8 +235,8 @@ class Page {
   /**
    * Adds what was found, until the page is full.
    *
-   * Some keys need a quorum read. Those are the unclear ones, and those whose value the client wants
-   * and the listing lacks. Only a sorted scan lists values.
+   * Some keys need a quorum read. Those are the unclear ones, and those whose value the client
+   * wants and the listing lacks. Only a sorted scan lists values.
    */
   *#take(found: readonly ListedKey[], upTo: Position): Coroutine<Blocked | undefined> {
     const keysBefore = this.#keys.length;

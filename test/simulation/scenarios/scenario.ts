@@ -61,11 +61,15 @@ export interface Scenario {
   readonly replaceAfterMs: number | undefined;
   /** A client counts the keys with this prefix, which includes a partition key. */
   readonly counted?: string;
-  /** Clients scan and watch the keys with this prefix. With a partition key, most scans are sorted. */
+  /**
+   * Clients scan and watch the keys with this prefix. With a partition key, most scans are sorted.
+   */
   readonly scanned?: string;
   /** Further keys, which are written twice each, and scanned. */
   readonly freshKeys?: FreshKeyPlan;
-  /** Whether all processes die again and again (outages.ts). It needs a standby, and no spare node. */
+  /**
+   * Whether all processes die again and again (outages.ts). It needs a standby, and no spare node.
+   */
   readonly outages?: boolean;
   /** Mean time between two reads at level `one`. Undefined: none. */
   readonly directReadEveryMs?: number;

@@ -52,7 +52,8 @@ export const RECOVERY_SCRIPTS: Scripts = {
     withoutRule: "NOT_FOUND",
   },
 
-  // Only C has a newer value. While its list is late, a move spreads that value, and a client reads it.
+  // Only C has a newer value. While its list is late, a move spreads that value, and a client reads
+  // it.
   "E6-moved": {
     run(cluster) {
       cluster.drop((passing) => passing.from === FIRST && expirySweep(passing));

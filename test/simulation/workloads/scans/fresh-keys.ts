@@ -145,8 +145,8 @@ export class FreshKeys {
   }
 
   /**
-   * A scan has left the key out. The history shows a mistake only if the next outage takes the right
-   * node before any repair, and the disks show it at once. Slots neither move nor purge here.
+   * A scan has left the key out. The history shows a mistake only if the next outage takes the
+   * right node before any repair, and the disks show it at once. Slots neither move nor purge here.
    */
   #checkDisks(key: string, invoked: number): void {
     const created = this.#created.get(key);

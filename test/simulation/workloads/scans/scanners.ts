@@ -1,6 +1,6 @@
-// A client that scans keys: unsorted, and a partition also in both directions. For every key, a scan
-// must be as linearizable as a read (C12). So each sorted page, and each whole unsorted scan, goes
-// into the history of all clients as one read of each key that it covers.
+// A client that scans keys: unsorted, and a partition also in both directions. For every key, a
+// scan must be as linearizable as a read (C12). So each sorted page, and each whole unsorted scan,
+// goes into the history of all clients as one read of each key that it covers.
 import { compareKeys } from "../../../../shared/model/record.ts";
 import { textOf } from "../../../../shared/model/value.ts";
 import type { ScannedEntry } from "../../../../shared/protocol/client-messages.ts";
