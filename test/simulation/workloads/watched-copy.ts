@@ -1,7 +1,7 @@
 // What one simulated watch knows of its keys, and the checks of what it receives: no key goes back
 // (W3), and no cursor has passed a change that arrives later (W2, W9, W10).
 import { parseCursor, resumeFields, withTimeline } from "../../../shared/protocol/cursor.ts";
-import { compare, format, parsePair, type Version, ZERO } from "../../../shared/model/record.ts";
+import { compare, format, highest, parsePair, type Version, ZERO } from "../../../shared/model/record.ts";
 import type { Seen } from "../checkers/serializability.ts";
 import type { Message } from "../world/network.ts";
 
@@ -95,7 +95,9 @@ export class WatchedCopy {
     const received = parsePair(version) as Version;
     const newest = this.#newest.get(key) ?? ZERO;
     if (!key.startsWith(this.prefix)) violated(`${this.name} received ${key}, which it does not watch`);
-    if (value !== null && compare(received, newest) > 0 && this.#hasPassed(received))
+    // The latest state may be repeated, and so may one from before the watch began.
+    const isNew = compare(received, highest(newest, typeof this.#start === "object" ? this.#start : ZERO)) > 0;
+    if (value !== null && isNew && this.#hasPassed(received))
       violated(`W2: ${this.name} got version ${version} of ${key} after the cursor ${this.#cursor}`);
     if (compare(received, newest) < 0 && value !== null)
       violated(`W3: ${this.name} saw version ${version} of ${key} after ${format(newest)}`);
