@@ -78,6 +78,36 @@ function pipelining(random: Random): Scenario {
   };
 }
 
+/**
+ * Pipelined writes with every option are retried, at the same leader and at its successors. Many are
+ * refused, because their conditions fail (C8).
+ */
+function retrying(random: Random): Scenario {
+  const plan = { does: "cutPipelines", clients: 3, rounds: 20, pauseMsMax: 30, timeoutMs: 5_000 } as const;
+  const scenario = only(random, between(random, 2, 5), plan);
+  return {
+    ...scenario,
+    clients: {
+      ...scenario.clients,
+      keys: [...scenario.clients.keys, COUNTER],
+      levelAll: pick(random, [0, 0.5]),
+      previous: pick(random, [0.1, 0.6]),
+      longValues: 0.5,
+      updates: 0.2,
+      deletes: 0.15,
+      expiring: pick(random, [0, 0.3]),
+    },
+    faults: pick<readonly Fault[]>(random, [
+      ["stop leader", "hand over"],
+      ["lose writes", "lose answers", "lose acknowledgements"],
+      ["stop leader", "stall disk", "part leader"],
+    ]),
+    faultEveryMs: pick(random, [200, 600]),
+    lateness: pick(random, [0, 0.5]),
+    syncMsMax: pick(random, [3, 30]),
+  };
+}
+
 /** Clients write after seconds of silence, to a leader that may have hung meanwhile (C8). */
 function sporadic(random: Random): Scenario {
   return {
@@ -201,6 +231,7 @@ export const APPLICATION_SHAPES = {
   locking,
   transferring,
   pipelining,
+  retrying,
   sporadic,
   secluded,
   retransmitting,

@@ -1,6 +1,7 @@
 // Runs applications on top of the real client library. Each of their clients repeats one task while
 // the cluster has faults.
 import { type Application, type ApplicationContext, sleep } from "./application.ts";
+import { CutPipelines } from "./pipelines/cut-pipelines.ts";
 import { ErasedStream } from "./erased-stream.ts";
 import { LateWriters } from "./late-writers.ts";
 import { libraryClient } from "./library-client.ts";
@@ -27,6 +28,7 @@ export interface ApplicationPlan {
 const APPLICATIONS = {
   locks: Locks,
   pipelines: Pipelines,
+  cutPipelines: CutPipelines,
   transfers: Transfers,
   lateWrites: LateWriters,
   tokens: Tokens,

@@ -4,6 +4,7 @@ import { type AtomicMessage, AttemptHistory, type OperationMessage } from "../..
 import { type ErrorCode, KvError } from "../../../shared/errors.ts";
 import { changesKeys } from "../../../shared/protocol/operations.ts";
 import { format, highest, parsePair, type Version, ZERO } from "../../../shared/model/record.ts";
+import { checkDurable } from "../checkers/durability.ts";
 import { inTime } from "./connected.ts";
 import type { Message } from "../world/network.ts";
 import { Process } from "../world/process.ts";
@@ -126,8 +127,11 @@ export class Client<Sent extends ClientMessage> {
     const message = sending.message as unknown as Message;
     let after = connection.latest;
     const end = (answer: Message): void => {
-      if (answer["status"] === "ok" && changesKeys(sending.message.op))
-        connection.latest = highest(connection.latest, parsePair(String(answer["version"])) ?? ZERO);
+      if (answer["status"] === "ok" && changesKeys(sending.message.op)) {
+        const version = parsePair(String(answer["version"])) ?? ZERO;
+        connection.latest = highest(connection.latest, version);
+        if (answer["applied"] !== false) this.#checkDisks(sending.message, version);
+      }
       settled(answer, format(after));
     };
     const settle = inTime(this.#world, message, end, () => this.#leave());
@@ -137,6 +141,13 @@ export class Client<Sent extends ClientMessage> {
       if (answer["status"] === "ok") after = highest(after, latest);
     });
     connection.rpc.ask(message, settle, compact);
+  }
+
+  #checkDisks(message: ClientMessage, version: Version): void {
+    if (message.op === "atomic")
+      for (const { key } of message.changes ?? []) checkDurable(this.#world, { key, version, level: "quorum" });
+    else if (message.op !== "scan")
+      checkDurable(this.#world, { key: message.key, version, level: message.consistency ?? "quorum" });
   }
 
   #failed(

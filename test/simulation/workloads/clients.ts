@@ -93,9 +93,18 @@ export class Clients {
   /** Call this before the request is sent. */
   record(client: number, message: OperationMessage): Recorded {
     const handle = this.history.invoke({ client, ...invocationOf(message, this.#plan) });
+    // The value that a write replaces counts as a read of its own, during the write.
+    const reads = (message.op === "put" || message.op === "delete") && message.previous === true;
+    const read = reads ? this.history.invoke({ client, op: "get", key: message.key }) : undefined;
     return {
-      ok: (answer) => this.#ok(handle, message, answer),
-      failed: (error) => this.#failed(handle, message, error),
+      ok: (answer) => {
+        read?.ok({ result: { value: answer["previous"] === null ? null : text(answer["previous"]) } });
+        this.#ok(handle, message, answer);
+      },
+      failed: (error) => {
+        read?.failed();
+        this.#failed(handle, message, error);
+      },
     };
   }
 

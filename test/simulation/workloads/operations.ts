@@ -17,6 +17,10 @@ export interface OperationMix {
   readonly gets?: number;
   /** Chance that an operation is an append, an expire, or a write on condition of a value. */
   readonly updates?: number;
+  /** Chance that a put or a delete asks for the value that it replaces. Default: 0.1. */
+  readonly previous?: number;
+  /** Chance that a value is too long for the leader to remember it as `previous`. Default: 0. */
+  readonly longValues?: number;
   /** Chance that a write has a lifetime, which is one of `ttlsMs`. */
   readonly expiring?: number;
   readonly ttlsMs?: readonly number[];
@@ -30,6 +34,7 @@ const INCREMENTS_MAX = 40;
 /** Some end between two operations, and some are longer than every run. */
 const TTLS_MS = [50, 300, 1_000, 5_000, 3_600_000];
 const NS_PER_MS = 1e6;
+const LONG_VALUE_CHARS = 70;
 
 type Common = Pick<OperationMessage & { readonly key: string }, "key" | "timeoutMs"> & { readonly consistency: Level };
 
@@ -57,9 +62,17 @@ export class OperationGenerator {
   }
 
   draw(random: Random, key: string, consistency: Level, timeoutMs: number): OperationMessage {
-    const common = { key, consistency, timeoutMs };
+    const { previous = 0.1, longValues = 0 } = this.#plan;
+    const message = this.#any(random, { key, consistency, timeoutMs });
+    if (message.op !== "put" && message.op !== "delete") return message;
+    const asking = chance(random, previous) ? { ...message, previous: true } : message;
+    if (asking.op !== "put" || !chance(random, longValues)) return asking;
+    return { ...asking, value: textOf(asking.value).padEnd(LONG_VALUE_CHARS, ".") };
+  }
+
+  #any(random: Random, common: Common): OperationMessage {
     const { updates } = this.#plan;
-    if (key.startsWith(COUNTER)) return this.#onCounter(random, common);
+    if (common.key.startsWith(COUNTER)) return this.#onCounter(random, common);
     if (updates !== undefined && chance(random, updates)) return this.#update(random, common);
     const message = this.#plain(random, common);
     return message.op === "put" ? { ...message, ...this.#lifetime(random) } : message;

@@ -1,9 +1,18 @@
 // Every way in which the client library reads or writes a named key. A put, for example, can go
 // through `put`, `putJson`, `putMany`, a commit or a transaction, and each takes its own path to
 // the key's place in the order (C3). Results get the form of the leader's answers.
-import type { Atomic, Entry, Found, KvClient, PutOptions, Transaction } from "../../../../shared/client/client.ts";
+import type {
+  Atomic,
+  DeleteOptions,
+  Entry,
+  Found,
+  KvClient,
+  PutOptions,
+  Transaction,
+} from "../../../../shared/client/client.ts";
 import type { OperationMessage } from "../../../../shared/client/requests/retry.ts";
 import { KvError } from "../../../../shared/errors.ts";
+import type { Level } from "../../../../shared/protocol/operations.ts";
 import { chance, pick, type Random } from "../../world/random.ts";
 import { textOf } from "../operations.ts";
 
@@ -23,6 +32,8 @@ export interface Call {
   readonly way: string;
   /** Whether the library promises that it keeps its place among the calls on its key. */
   readonly isOrdered: boolean;
+  /** Commits have no level of their own. */
+  readonly level: Level;
   readonly reply: Promise<Reply>;
 }
 
@@ -59,9 +70,11 @@ const METHODS: Readonly<Record<KeyMethod, Way>> = {
       ? kv.putMany([[message.key, textOf(message.value)]], putOptionsOf(message)).then(only)
       : undefined,
   delete: (kv, message) =>
-    message.op === "delete" ? kv.delete(message.key, conditionsOf(message)).then(ofFound) : undefined,
+    message.op === "delete" ? kv.delete(message.key, deleteOptionsOf(message)).then(ofFound) : undefined,
   deleteMany: (kv, message) =>
-    message.op === "delete" ? kv.deleteMany([message.key], conditionsOf(message)).then(only).then(ofFound) : undefined,
+    message.op === "delete"
+      ? kv.deleteMany([message.key], deleteOptionsOf(message)).then(only).then(ofFound)
+      : undefined,
   append: (kv, message) =>
     message.op === "append" ? kv.append(message.key, textOf(message.value), levelOf(message)) : undefined,
   expire: (kv, message) => {
@@ -108,7 +121,8 @@ export function send(kv: KvClient, message: KeyMessage, random: Random): Call {
   for (;;) {
     const [way, attempt] = pick(random, WAYS) as (typeof WAYS)[number];
     const reply = attempt(client, asked, random);
-    if (reply) return { way, isOrdered: !UNORDERED.includes(way), reply };
+    const level = way.startsWith("atomic") ? "quorum" : (message.consistency ?? "quorum");
+    if (reply) return { way, isOrdered: !UNORDERED.includes(way), level, reply };
   }
 }
 
@@ -142,6 +156,7 @@ function changeOf(
   if (message.op === "increment")
     return (changes) => changes.increment(key, BigInt(message.by ?? 1), { ...boundsOf(message), ttlMs: message.ttlMs });
   if (message.op !== "put" && message.op !== "delete") return undefined;
+  if (message.previous === true) return undefined;
   const { consistency: _level, ...conditions } = withCondition ? conditionsOf(message) : {};
   if (message.op === "delete") return (changes) => changes.delete(key, conditions);
   const options = { ...conditions, ifAbsent: withCondition && message.ifAbsent, ttlMs: message.ttlMs };
@@ -168,7 +183,11 @@ function conditionsOf(message: MessageOf<"put" | "delete">): Pick<PutOptions, "c
 }
 
 function putOptionsOf(message: MessageOf<"put">): PutOptions {
-  return { ...conditionsOf(message), ifAbsent: message.ifAbsent, ttlMs: message.ttlMs };
+  return { ...conditionsOf(message), ifAbsent: message.ifAbsent, ttlMs: message.ttlMs, previous: message.previous };
+}
+
+function deleteOptionsOf(message: MessageOf<"delete">): DeleteOptions {
+  return { ...conditionsOf(message), previous: message.previous };
 }
 
 function boundsOf({ max }: MessageOf<"increment">): { readonly max?: bigint } {

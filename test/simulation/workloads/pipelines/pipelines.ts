@@ -4,6 +4,7 @@
 import type { KvClient } from "../../../../shared/client/client.ts";
 import { KvError } from "../../../../shared/errors.ts";
 import { compare, parsePair, type Version } from "../../../../shared/model/record.ts";
+import { checkDurable } from "../../checkers/durability.ts";
 import { needlesslyUnknown } from "../../checkers/unknown-outcomes.ts";
 import type { Application, ApplicationContext } from "../application.ts";
 import type { Answered } from "../client.ts";
@@ -46,13 +47,14 @@ export class Pipelines implements Application {
     const message = drawn.op === "put" ? { ...drawn, value: JSON.stringify(drawn.value) } : drawn;
     const recorded = clients.record(client, message);
     const calledAt = world.timers.now;
-    const { reply, ...call } = send(kv, message, random);
+    const { reply, level, ...call } = send(kv, message, random);
     try {
       const answer = await reply;
       if (answer.isPartial !== true) recorded.ok(answer);
       if (answer.checked !== undefined) return { ...call, message, version: parsePair(answer.checked) };
       // A counter that has reached its bound has the version of an earlier write.
       const version = answer.applied === false ? undefined : parsePair(answer.version ?? "");
+      if (version && message.op !== "get") checkDurable(world, { key, version, level });
       return { ...call, message, version, value: answer.value };
     } catch (error) {
       // A refused request would be a mistake of this workload, and would test nothing.
