@@ -18,6 +18,7 @@ import type { InDoubtTotals } from "./sequencer/in-doubt.ts";
 import { KeyQueues, type KeyTask } from "./sequencer/key-queue.ts";
 import { type ClientNumber, MAINTENANCE, RECOVERY, tooFewReplicas } from "./sequencer/operation.ts";
 import { ReadCache } from "./sequencer/read-cache.ts";
+import { Takeover } from "./sequencer/takeover.ts";
 import { type ClientLoad, Throttle } from "./sequencer/throttle.ts";
 import { Ticks } from "./sequencer/ticks.ts";
 import { StreamEnds } from "./transactions/stream-ends.ts";
@@ -65,6 +66,7 @@ export class Epoch {
   readonly hints: Hints;
   readonly doubts: InDoubtTotals;
   readonly dedup: DedupTable;
+  readonly takeover: Takeover;
   readonly valueBytesMax: number;
   readonly time: () => number;
   readonly clientHasCapacity: (client: ClientNumber) => boolean;
@@ -103,7 +105,7 @@ export class Epoch {
     this.hints = options.hints;
     this.doubts = options.doubts;
     this.dedup = options.dedup;
-    this.dedup.before.clear();
+    this.takeover = new Takeover(this.number, timers.now);
     this.valueBytesMax = options.valueBytesMax;
     this.time = options.time;
     this.clientHasCapacity = options.clientHasCapacity;

@@ -157,7 +157,7 @@ const LIFETIME = {
 const ATTEMPT = {
   /** The idempotency key, `<client>:<counter>`: the same on every retry (C8). */
   operation: { type: "text", optional: true, charsMax: OPERATION_ID_CHARS_MAX },
-  /** On a retry: the epoch in which the first attempt was sent. */
+  /** On a retry: the epoch of the leader that the first attempt was sent to, and no lower one. */
   firstEpoch: { type: "integer", optional: true, min: 0, max: EPOCH_MAX },
   /** On a retry: a version that the leader had assigned before the first attempt was sent. */
   firstAfter: { type: "version", optional: true },

@@ -136,6 +136,7 @@ export class DataRequests {
     const startedAt = this.#host.timers.now - transitMs;
     const operation = atomicOperation(client, request, { seed: leader.state.seed, startedAt });
     this.#host.staleConnections.check(client);
+    leader.epoch.takeover.arrived(request);
     this.#admit(operation.bytes, ageMs, request.timeoutMs);
     leader.sequencer.atomic(operation, this.#atomicDone);
   }
@@ -156,6 +157,7 @@ export class DataRequests {
     const isPlain = isPlainWrite(request);
     if (!isPlain) checkUpdate(request, level);
     this.#host.staleConnections.check(client);
+    leader.epoch.takeover.arrived(request);
     const encoded = encodedIn(request);
     const value = !encoded && "value" in request ? request.value : null;
     const operation: WriteOperation = {

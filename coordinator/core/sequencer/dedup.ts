@@ -6,7 +6,7 @@
 // by searching for the id in the stored value instead (first-attempt.ts).
 import { fnv1a } from "../../../shared/model/hash.ts";
 import { OPERATIONS_REMEMBERED_MAX, OPERATIONS_REMEMBERED_MS } from "../../../shared/limits.ts";
-import { type Version, valueWeight, type WireValue } from "../../../shared/model/record.ts";
+import { valueWeight, type WireValue } from "../../../shared/model/record.ts";
 import type { WriteOutcome } from "./operation.ts";
 
 const GENERATION_MAX = OPERATIONS_REMEMBERED_MAX / 2;
@@ -48,11 +48,6 @@ export class DedupTable {
   /** Retries that wait for an attempt that is running. */
   readonly #waiting = new Map<string, ((outcome: WriteOutcome) => void)[]>();
   readonly #salt: number;
-  /**
-   * The versions that keys had before this leader changed them (first-attempt.ts). Valid only while
-   * the outcomes of all writes since then are remembered.
-   */
-  readonly before = new Map<string, Version>();
 
   /**
    * @param salt Random 32 bits. Without them, clients could choose ids that collide in the hash
@@ -133,7 +128,6 @@ export class DedupTable {
 
   /** Starts a new generation, and carries the running operations over. */
   #rotate(now: number): void {
-    this.before.clear();
     const previous = this.#current;
     this.#current = this.#previous;
     this.#current.clear();

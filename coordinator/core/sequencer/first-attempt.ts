@@ -19,6 +19,9 @@ import type { Epoch } from "../epoch.ts";
 import { failed, type WriteOperation, type WriteOutcome } from "./operation.ts";
 
 type Retry = WriteOperation & { readonly earliest: Version };
+type Searched = Pick<Retry, "key" | "operation" | "earliest" | "update">;
+type Searcher = Pick<Epoch, "takeover" | "time"> & { readonly state: Purges };
+type Purges = Pick<ClusterState, "purged" | "purgedIn">;
 
 /** @param operation The first attempt has the same operation id. */
 export function isRetry(operation: object): operation is Retry {
@@ -60,12 +63,15 @@ export function earliestOf(
 }
 
 /**
- * Whether the key had such an old value that the first attempt cannot have changed it. If this
- * leader has changed the key, what it had before counts: no earlier leader can have written it
- * since then.
+ * Whether the key has such an old value that neither the first attempt nor a later write of its
+ * client can have changed it.
  */
-export function isOlder({ dedup, state }: Epoch, key: string, found: ReadResult, earliest: Version): boolean {
-  const before = dedup.before.get(key) ?? originOf(found);
+export function isOlder(
+  { takeover, state }: Searcher,
+  { key, operation, earliest }: Omit<Searched, "update">,
+  found: ReadResult,
+): boolean {
+  const before = takeover.originFor(operation, key) ?? originOf(found);
   return compare(before, earliest) < 0 && !(isZero(before) && mayBePurged(state, earliest));
 }
 
@@ -74,7 +80,7 @@ export function isOlder({ dedup, state }: Epoch, key: string, found: ReadResult,
  * period outlasts every retry, but a later leader knows the age of that tombstone only from the
  * cluster's time, which can jump.
  */
-function mayBePurged({ purged = ZERO, purgedIn = 0 }: ClusterState, earliest: Version): boolean {
+function mayBePurged({ purged = ZERO, purgedIn = 0 }: Purges, earliest: Version): boolean {
   return earliest[0] < purgedIn && compare(earliest, purged) <= 0;
 }
 
@@ -82,8 +88,8 @@ function mayBePurged({ purged = ZERO, purgedIn = 0 }: ClusterState, earliest: Ve
  * The outcome of a retry, if its first attempt was applied or may have been (C8). Undefined: it
  * certainly was not, so the retry may be applied now.
  */
-export function firstAttempt(epoch: Epoch, retry: Retry, found: ReadResult): WriteOutcome | undefined {
-  const { operation, earliest } = retry;
+export function firstAttempt(epoch: Searcher, retry: Searched, found: ReadResult): WriteOutcome | undefined {
+  const { operation } = retry;
   const origin = originOf(found);
   // U2: a value that has expired still shows the first attempt.
   if (operation !== "" && found.operation === operation) {
@@ -91,7 +97,7 @@ export function firstAttempt(epoch: Epoch, retry: Retry, found: ReadResult): Wri
     if (answer) return { type: "written", version: origin, answer };
     return failed(new KvError("TIMEOUT", "it was written, but the value that was there before is not known any more"));
   }
-  if (isOlder(epoch, retry.key, found, earliest)) return undefined;
+  if (isOlder(epoch, retry, found)) return undefined;
   const since = isZero(origin) ? "may have been deleted since" : `was written since (version ${format(origin)})`;
   const text = `the key ${since}, so it is unknown whether the first attempt was applied`;
   return failed(new KvError("TIMEOUT", text));

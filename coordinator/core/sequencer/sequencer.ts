@@ -176,17 +176,9 @@ export class Sequencer {
 
   readonly #ended = (operation: ReadOperation | WriteOperation, outcome: Outcome): void => {
     this.#operationEnded(operation.client);
-    if (operation.type === "write") this.#remember(operation.operation, outcome as WriteOutcome, [operation.key]);
+    if (operation.type === "write" && operation.operation !== "")
+      this.epoch.dedup.end(operation.operation, outcome as WriteOutcome);
   };
-
-  #remember(id: string, outcome: WriteOutcome, keys: Iterable<string>): void {
-    const { dedup } = this.epoch;
-    if (id !== "") dedup.end(id, outcome);
-    if (outcome.type === "written") return;
-    const { retryable, outcome: effect } = outcome.error;
-    // It may still take effect, or what it should have replaced may come back (C8).
-    if (retryable || effect === "unknown") for (const key of keys) dedup.before.delete(key);
-  }
 
   /** The same operation is running or has succeeded: replies with its outcome (C8). */
   #joinAttempt<Asked extends WriteOperation | AtomicOperation>(
@@ -211,7 +203,7 @@ export class Sequencer {
     this.#addGroups.start(attempt === "retry" ? asRetry(operation) : operation, (outcome, timing) => {
       reply(outcome, operation, timing);
       this.#operationEnded(client);
-      this.#remember(id, outcome, operation.slots.keys());
+      if (id !== "") this.epoch.dedup.end(id, outcome);
     });
   };
 

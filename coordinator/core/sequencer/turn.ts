@@ -149,6 +149,8 @@ class Turn implements ReplicationListener, Timing {
   #quickRead: QuickRead | undefined;
   /** Undefined on the fast paths. */
   #io: ReplicaIo | undefined;
+  /** Undefined if it has not read the value. */
+  #foundOrigin: Version | undefined;
   /** Undefined until the result is sent. */
   #replication: Replication | undefined;
   /** Whether the next turn may begin. Some requests may still wait for the last replica. */
@@ -339,6 +341,7 @@ class Turn implements ReplicationListener, Timing {
 
   /** Requests that were refused are left out: their clients know that nothing happened. */
   #apply(found: Omit<ReadResult, "status">): KeyState {
+    this.#foundOrigin = found === NOT_READ ? undefined : originOf(found);
     const state = new KeyState(this.#epoch, this.#first.key, found);
     for (const request of this.#requests) if (!request.answered) request.applied = state.apply(request.operation);
     state.finish();
@@ -353,7 +356,6 @@ class Turn implements ReplicationListener, Timing {
     const mustWrite = state.isChanged || isRetry(this.#first);
     if (mustWrite) {
       if (this.#onlyReads) return this.#takeLock();
-      if (found !== NOT_READ) this.#noteBefore(originOf(found));
       this.#updatingBytes = valueWeight(found.value);
       this.#epoch.updatingBytes += this.#updatingBytes;
       return this.#send(state);
@@ -371,13 +373,6 @@ class Turn implements ReplicationListener, Timing {
 
   // Send.
 
-  /** Records the key's previous version, for retries of other operations. */
-  #noteBefore(origin: Version): void {
-    const { dedup, number } = this.#epoch;
-    const first = this.#first;
-    if (first.type === "write" && first.operation !== "" && origin[0] < number) dedup.before.set(first.key, origin);
-  }
-
   #send({ content, expiresAt, version }: KeyState): void {
     const epoch = this.#epoch;
     const slot = this.#slot;
@@ -391,9 +386,16 @@ class Turn implements ReplicationListener, Timing {
   replicaAnswered(replication: Replication): void {
     for (const request of this.#requests)
       if (!request.answered && replication.acks >= this.#needed(request.operation)) this.#acknowledged(request);
-    if (replication.hasQuorum) this.#end();
+    if (replication.hasQuorum) this.#stored();
     else if (replication.refusedForGood && replication.hadNoEffect) this.#giveUp();
     if (replication.isComplete && this.#requests.some(isOpen)) this.#answerReports();
+  }
+
+  /** A quorum has the result. Retries of other operations need what it has replaced (C8). */
+  #stored(): void {
+    const { takeover, timers } = this.#epoch;
+    if (this.#foundOrigin && !this.#isOver) takeover.replaced(this.#first.key, this.#foundOrigin, timers.now);
+    this.#end();
   }
 
   #acknowledged(request: KeyRequest): void {

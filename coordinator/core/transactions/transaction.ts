@@ -209,7 +209,7 @@ export class LeaderTransaction implements Ticking {
     const written = changes.map(({ key }) => [key, found.get(key) as ReadResult] as const);
     const own = written.find(([, result]) => operation !== "" && result.operation === operation);
     if (own) return this.#committedBefore(originOf(own[1]), found);
-    if (written.some(([key, result]) => isOlder(this.#epoch, key, result, earliest))) return undefined;
+    if (written.some(([key, result]) => isOlder(this.#epoch, { key, operation, earliest }, result))) return undefined;
     const text = "all keys were written since, so it is unknown whether the first attempt committed";
     // S3: the writer of a stream retries until it gets this answer.
     return failed(new KvError("TIMEOUT", text, changes.some(isAdd) ? { final: true } : {}));

@@ -117,10 +117,10 @@ const ROWS: Table = {
     ["W3-recovery", "this.slot(write.slot).isRecovered", "true"],
   ],
   "coordinator/core/sequencer/first-attempt.ts": [
-    ["C8", "isOlder(epoch, retry.key, found, earliest)", "true"],
+    ["C8", "isOlder(epoch, retry, found)", "true"],
     ["C8-purged", "&& <<mayBePurged(state, earliest)>>", "false"],
-    ["C8-late", "earliest: <<ZERO>>", "[1, 0]"],
-    ["C8-after", "const text =", "if (origin[0] === earliest[0]) return undefined;"],
+    ["C8-late", "earliest: <<ZERO>>", "[Infinity, 0]"],
+    ["C8-after", "const text =", "if (origin[0] === retry.earliest[0]) return undefined;"],
     [
       "U2",
       "const origin = originOf(found)",
@@ -146,12 +146,21 @@ const ROWS: Table = {
   "coordinator/core/sequencer/replicate.ts": [
     ["C6-issued", "this.#isCached = readCache.writeIssued(this.issued)", "undefined"],
   ],
-  "coordinator/core/sequencer/sequencer.ts": [["C8-before", "dedup.before.delete(key)", "undefined"]],
   "coordinator/core/sequencer/slot.ts": [
     ["M2", 'return <<this.#state !== "open">>', "false"],
     ["Q2", 'mayRead = <<this.#state === "open">>', "true"],
   ],
+  "coordinator/core/sequencer/takeover.ts": [
+    ["C8-previous", "firstEpoch >= this.#epoch", "firstEpoch >= this.#epoch && request.previous !== true"],
+    ["C8-refused", "firstEpoch >= this.#epoch", "firstEpoch >= this.#epoch && request.previous === true"],
+    ["C8-once", "count + 1", "1"],
+  ],
   "coordinator/core/sequencer/turn.ts": [
+    [
+      "C8-before",
+      "const issued =",
+      "if (this.#foundOrigin) epoch.takeover.replaced(content.key, this.#foundOrigin, epoch.timers.now);",
+    ],
     ["C3-deposed", "this.#turn?.hasSent === true", 'this.operation.type === "write" && this.#turn?.hasSent === true'],
     ["C6", 'next.level === "all" ? members.length : quorum', "1"],
     [

@@ -16,6 +16,7 @@ import { PUBSUB_SCRIPTS } from "./pubsub.ts";
 import { PURGE_SCRIPTS } from "./purges.ts";
 import { RECOVERY_SCRIPTS } from "./recovery.ts";
 import { SCAN_SCRIPTS } from "./scans.ts";
+import { RETRY_SCRIPTS } from "./retries.ts";
 import type { Scripts } from "./script.ts";
 import { STORAGE_NODE_SCRIPTS } from "./storage-nodes.ts";
 import { TRANSACTION_SCRIPTS } from "./transactions.ts";
@@ -27,6 +28,7 @@ export const SCRIPTS: Scripts = {
   ...HANDOVER_SCRIPTS,
   ...LEADER_SCRIPTS,
   ...CLIENT_LIBRARY_SCRIPTS,
+  ...RETRY_SCRIPTS,
   ...STREAM_SCRIPTS,
   ...SCAN_SCRIPTS,
   ...COUNT_SCRIPTS,

@@ -137,8 +137,8 @@ export class Client<Sent extends ClientMessage> {
     const settle = inTime(this.#world, message, end, () => this.#leave());
     const compact = this.#number % 2 === 0;
     connection.rpc.ask({ op: "hello", versions: [2, 2], compact }, (answer) => {
-      const latest = parsePair(String(answer["latest"])) ?? [Number(answer["epoch"]), 0];
-      if (answer["status"] === "ok") after = highest(after, latest);
+      // Like the library, it takes no epoch from a coordinator that does not lead.
+      after = highest(after, parsePair(String(answer["latest"])) ?? ZERO);
     });
     connection.rpc.ask(message, settle, compact);
   }

@@ -142,7 +142,7 @@ export class KeyBench {
     while (this.#open.some(({ node }) => nodes.includes(node))) this.answer(nodes);
   }
 
-  refuse(nodes: string, code: "DISK_FULL" | "LOST" | "SUPERSEDED" = "DISK_FULL"): void {
+  refuse(nodes: string, code: "DISK_FULL" | "LOST" | "OVERLOADED" | "SUPERSEDED" = "DISK_FULL"): void {
     const refusal: OpResult = { status: "error", code, message: "refused" };
     for (const { node, listener } of this.#take(nodes)) listener.settled(node, refusal);
   }

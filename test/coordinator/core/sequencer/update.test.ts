@@ -102,23 +102,40 @@ test("C8: a value that is older than the first attempt shows that it has not hap
   expect(outcomeAfter({ firstEpoch: 1 })).toMatchObject(unknown);
 });
 
-test.each([
-  ["counts until one of its writes has no known outcome", [], { error: { code: "TIMEOUT" } }],
-  ["would count for too long without C8-before", ["C8-before"], { answer: { value: "11" } }],
-])("C8: what a key had before this leader %s", (_name, withoutRules, last) => {
+/** An increment whose first attempt went to the leader of epoch 1, after version 1.5. */
+function retryIncrement(replicas: Replicas, operation: string): Outcome | undefined {
+  replicas.sequencer.epoch.takeover.arrived({ operation, firstEpoch: 1 });
+  const id = replicas.update({ op: "increment" }, { operation, earliest: [1, 6] });
+  replicas.settle();
+  return replicas.results[id];
+}
+
+test("C8: what a key had before this leader counts for all retries, whatever becomes of other writes", () => {
   const before = at(5, "7");
-  const replicas = new Replicas([before, before, before], "ABC", withoutRules);
-  const retry = (operation: string): Outcome | undefined => {
-    const id = replicas.update({ op: "increment" }, { operation, earliest: [1, 6] });
-    replicas.settle();
-    return replicas.results[id];
-  };
-  expect(retry("a:1")).toMatchObject({ answer: { value: "8" } });
-  expect(retry("b:1")).toMatchObject({ answer: { value: "9" } });
+  const replicas = new Replicas([before, before, before], "ABC");
+  expect(retryIncrement(replicas, "a:1")).toMatchObject({ answer: { value: "8" } });
+  expect(retryIncrement(replicas, "b:1")).toMatchObject({ answer: { value: "9" } });
   replicas.update({ op: "increment" }, { operation: "c:1" });
   replicas.after(DEADLINE_MS); // no replica answers
   replicas.settle();
-  expect(retry("d:1")).toMatchObject(last);
+  expect(retryIncrement(replicas, "d:1")).toMatchObject({ answer: { value: "11" } });
+});
+
+test.each([
+  ["counts only once a quorum has replaced it", [], { error: { code: "TIMEOUT" } }],
+  ["would count too early without C8-before", ["C8-before"], { answer: { value: "1" } }],
+])("C8: what a key had before this leader %s", (_name, withoutRules, last) => {
+  const before = at(5, "7");
+  const replicas = new Replicas([before, before, at(6, "8", { operation: "a:1" })], "ABC", withoutRules);
+  replicas.update({ op: "increment" }, { operation: "b:1" });
+  replicas.answerReads();
+  replicas.refuse("ABC", "OVERLOADED");
+  replicas.sequencer.epoch.ticks.interrupt(new Set([replicas.slot.slot]));
+  const read = replicas.get({ level: "all" });
+  replicas.put("0");
+  replicas.settle();
+  expect(replicas.results[read]).toMatchObject({ value: "8" });
+  expect(retryIncrement(replicas, "a:1")).toMatchObject(last);
 });
 
 test("C8: if a retry is refused, its first attempt can never appear later", () => {

@@ -1,0 +1,61 @@
+// Scripted scenarios for retries, and for writes with an unknown outcome.
+import { sleep } from "../workloads/application.ts";
+import { CLIENT, withClient } from "./client-library.ts";
+import { FIRST, KEY, resultOf, type ScriptedCluster, type Scripts } from "./script.ts";
+
+/** @returns the fields that the retry of a request has, if that is sent now */
+function retryFields(cluster: ScriptedCluster): { readonly firstEpoch: number; readonly firstAfter: string } {
+  const firstAfter = String(cluster.must({ op: "ping" })["latest"]);
+  return { firstEpoch: Number.parseInt(firstAfter), firstAfter };
+}
+
+export const RETRY_SCRIPTS: Scripts = {
+  // The answer of a delete is lost, and another client writes the key before the retry.
+  "C8-previous": {
+    run(cluster) {
+      cluster.put("long".repeat(20));
+      cluster.failOver();
+      const first = { op: "delete", key: KEY, previous: true, operation: "a:1" };
+      const retry = { ...first, ...retryFields(cluster) };
+      cluster.must(first);
+      cluster.put("other");
+      return [resultOf(cluster.ask(retry)), cluster.get()];
+    },
+    withRule: ["TIMEOUT", "other"],
+    withoutRule: ["ok", "NOT_FOUND"],
+  },
+
+  // The delete finds nothing, the put behind it is applied, and both answers are lost.
+  "C8-refused": {
+    run(cluster) {
+      return withClient(cluster, async (kv) => {
+        const deliverAgain = cluster.drop(({ from, to }) => from === FIRST && to === CLIENT);
+        const ended = Promise.allSettled([kv.delete("k"), kv.put("k", "new", { ifAbsent: true })]);
+        await sleep(50);
+        for (const connection of cluster.world.network.connectionsOf(CLIENT)) connection.break();
+        deliverAgain();
+        await ended;
+        return (await kv.get("k"))?.text() ?? "absent";
+      });
+    },
+    withRule: "new",
+    withoutRule: "absent",
+  },
+
+  // A commit and a put are lost with their leader. The next one refuses the commit as OVERLOADED,
+  // before the sequencer sees it, and applies the put. These answers are lost, too.
+  "C8-once": {
+    run(cluster) {
+      cluster.put("old");
+      const retry = retryFields(cluster);
+      const commit = { op: "atomic", changes: [{ op: "delete", key: KEY }], operation: "a:1", ...retry };
+      cluster.failOver();
+      cluster.must({ op: "ping", sentAt: 10_000 });
+      const refused = resultOf(cluster.ask({ ...commit, sentAt: 0 }));
+      cluster.put("new", { operation: "a:2", ...retry });
+      return [refused, resultOf(cluster.ask(commit)), cluster.get()];
+    },
+    withRule: ["OVERLOADED", "TIMEOUT", "new"],
+    withoutRule: ["OVERLOADED", "ok", "NOT_FOUND"],
+  },
+};
