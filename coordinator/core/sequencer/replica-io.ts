@@ -10,6 +10,7 @@ import { compare, equal, type NodeId, originOf } from "../../../shared/model/rec
 import { OMITTED } from "./apply-update.ts";
 import type { Slot } from "./slot.ts";
 import type { Epoch } from "../epoch.ts";
+import { isRetry } from "./first-attempt.ts";
 import { readLarge } from "./large-value.ts";
 import {
   neverBegan,
@@ -129,13 +130,15 @@ export class ReplicaIo implements Timing {
    * of them agree, read repair writes the newest value again under a new version (C6).
    */
   *quorumRead(
-    { type, level }: Pick<ReadOperation | WriteOperation, "type" | "level">,
+    asked: Pick<ReadOperation | WriteOperation, "type" | "level">,
     fetching = FETCH,
   ): Coroutine<ReadResult | KvError> {
     if (!(yield* this.settleInDoubt())) return notSettled();
     const epoch = this.#epoch;
     const slot = this.#slot;
-    const isAll = type === "read" && level === "all";
+    const { type, level } = asked;
+    // C4: a retry that finds its first attempt is confirmed without a write of its own.
+    const isAll = level === "all" && (type === "read" || isRetry(asked));
     const needed = isAll ? slot.members.length : slot.quorum; // C7
     const { answered, isAgreed, result } = yield* this.read(needed, fetching);
     if (answered < needed || this.interrupted) return this.tooFewAnswers({ type }, answered, needed);

@@ -140,6 +140,7 @@ const ROWS: Table = {
     ["T14-condition", "unmetCondition(current, request)", "undefined"],
   ],
   "coordinator/core/sequencer/replica-io.ts": [
+    ["C4-retry", "isRetry(asked)", "false"],
     ["C5", "!doubtful", "true"],
     ["C7-refusal", "slot.members.length : <<slot.quorum>>", 'type === "write" ? 1 : slot.quorum'],
   ],

@@ -53,6 +53,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("C3-order", "hasty", "a write overtakes a read of its own connection"),
   bug("C3-deposed", "pipelining", "a deposed leader redirects a read, although it has sent a later write"),
   bug("C3-retry", "pipelining", "a client repeats an operation that a later one may have overtaken"),
+  bug("C4-retry", "retrying", "a retry confirms level all although only a quorum has its first attempt"),
   bug("C5", "doubtful", "an update ignores an earlier write that is in doubt", 0.17),
   bug("C6", "doubtful", "a read returns a value that no quorum agrees on", 0.37),
   bug("C6-issued", "hasty", "the cache answers while a newer write is in flight", 0.51),

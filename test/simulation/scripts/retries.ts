@@ -1,7 +1,7 @@
 // Scripted scenarios for retries, and for writes with an unknown outcome.
 import { sleep } from "../workloads/application.ts";
 import { CLIENT, withClient } from "./client-library.ts";
-import { FIRST, KEY, resultOf, type ScriptedCluster, type Scripts } from "./script.ts";
+import { C, FIRST, KEY, resultOf, type ScriptedCluster, type Scripts, SECOND, writes } from "./script.ts";
 
 /** @returns the fields that the retry of a request has, if that is sent now */
 function retryFields(cluster: ScriptedCluster): { readonly firstEpoch: number; readonly firstAfter: string } {
@@ -10,6 +10,22 @@ function retryFields(cluster: ScriptedCluster): { readonly firstEpoch: number; r
 }
 
 export const RETRY_SCRIPTS: Scripts = {
+  // A put at level `all` has reached A and B when the leader dies. C is slow to get repairs.
+  "C4-retry": {
+    run(cluster) {
+      const first = { op: "put", key: KEY, value: "new", consistency: "all", operation: "a:1" };
+      const retry = { ...first, ...retryFields(cluster) };
+      cluster.drop(writes({ from: FIRST, to: [C] }));
+      cluster.ask({ ...first, timeoutMs: 50 });
+      cluster.delay(300, ({ from, to, message }) => from === SECOND && to === C && message["op"] === "batch");
+      cluster.failOver();
+      cluster.must(retry);
+      return cluster.stored(C)?.value ?? "absent";
+    },
+    withRule: "new",
+    withoutRule: "absent",
+  },
+
   // The answer of a delete is lost, and another client writes the key before the retry.
   "C8-previous": {
     run(cluster) {
