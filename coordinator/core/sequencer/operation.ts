@@ -239,9 +239,16 @@ interface Progress {
   readonly refusals: readonly string[];
 }
 
-/** The error for a write that was sent, but that fewer than `needed` replicas acknowledged. */
-export function tooFewAcks(needed: number, { acks, hasQuorum, hadNoEffect, refusals }: Progress): KvError {
-  if (hadNoEffect) return refusedByAll(needed, [...new Set(refusals)]);
+/**
+ * The error for a write that was sent, but that fewer than `needed` replicas acknowledged.
+ * @param isResent Whether it is sent again, for others in its batch. Refusals then prove nothing
+ */
+export function tooFewAcks(
+  needed: number,
+  { acks, hasQuorum, hadNoEffect, refusals }: Progress,
+  isResent: boolean,
+): KvError {
+  if (hadNoEffect && !isResent) return refusedByAll(needed, [...new Set(refusals)]);
   const confirmed = `${acks} of ${needed} required replicas confirmed in time`;
   return hasQuorum
     ? new KvError("PARTIAL", `${confirmed}; these are a quorum, level all needs every one`)

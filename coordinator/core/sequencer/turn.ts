@@ -432,7 +432,8 @@ class Turn implements ReplicationListener, Timing {
     // settling what is in doubt may send this version again.
     if (!this.#isOver || replication.hasQuorum) replication.resend(now);
     if (this.#reportSince !== undefined && now >= this.#reportSince + REPORT_WAIT_MS) this.#answerReports();
-    for (const request of this.#requests) if (now >= request.operation.deadline) this.#expire(request, replication);
+    for (const request of this.#requests)
+      if (now >= request.operation.deadline) this.#expire(request, replication, now < this.#deadline);
     if (now >= this.#deadline && !this.#isOver) this.#giveUp();
     return !this.#isOver || this.#requests.some(isOpen);
   }
@@ -448,11 +449,11 @@ class Turn implements ReplicationListener, Timing {
   }
 
   /** The result was sent, and not enough replicas have it in time. */
-  #expire(request: KeyRequest, replication: Replication): void {
+  #expire(request: KeyRequest, replication: Replication, isResent: boolean): void {
     const needed = this.#needed(request.operation);
     if (request.answered) return;
     if (replication.acks >= needed) return this.#answerReports();
-    const error = tooFewAcks(needed, replication);
+    const error = tooFewAcks(needed, replication, isResent);
     // This attempt may have failed for certain, but the first one can still appear: unknown.
     if (isRetry(request.operation)) request.answer(failed(new KvError("TIMEOUT", error.message)));
     else request.answer(failed(request.applied?.writes === true ? error : unsettledBefore()));
@@ -461,7 +462,7 @@ class Turn implements ReplicationListener, Timing {
   /** Without a quorum, the version is in doubt (C5). Late answers still count. */
   #giveUp(): void {
     const replication = this.#replication as Replication;
-    for (const request of this.#requests) this.#expire(request, replication);
+    for (const request of this.#requests) this.#expire(request, replication, false);
     replication.giveUp();
     this.#end();
   }

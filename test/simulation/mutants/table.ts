@@ -163,6 +163,7 @@ const ROWS: Table = {
       "if (this.#foundOrigin) epoch.takeover.replaced(content.key, this.#foundOrigin, epoch.timers.now);",
     ],
     ["C3-deposed", "this.#turn?.hasSent === true", 'this.operation.type === "write" && this.#turn?.hasSent === true'],
+    ["C8-batch", "now < this.#deadline", "false"],
     ["C6", 'next.level === "all" ? members.length : quorum', "1"],
     [
       "U1",
