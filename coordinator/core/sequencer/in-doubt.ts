@@ -38,6 +38,8 @@ interface Doubt {
   readonly write: WriteOp;
   /** Of the oldest write of this key that is not settled. */
   readonly group: WriteGroup;
+  /** The version of that write. */
+  readonly oldest: Version;
 }
 
 export class InDoubt {
@@ -53,6 +55,12 @@ export class InDoubt {
     return this.#doubts?.get(key)?.write;
   }
 
+  /** Whether this version may be one of the key's writes in doubt. */
+  includes(key: string, version: Version): boolean {
+    const known = this.#doubts?.get(key);
+    return known !== undefined && compare(known.oldest, version) <= 0 && compare(version, known.write.version) <= 0;
+  }
+
   get isEmpty(): boolean {
     return !this.#doubts || this.#doubts.size === 0;
   }
@@ -66,16 +74,17 @@ export class InDoubt {
     const { versions } = this.#totals;
     const known = this.#doubts?.get(write.key);
     if (!known) {
-      (this.#doubts ??= new Map()).set(write.key, { write, group });
+      (this.#doubts ??= new Map()).set(write.key, { write, group, oldest: write.version });
       return this.#totals.add(write);
     }
     // All writes of the key are settled together, with the newest one.
     const [older, newer] = known.group.after <= group.after ? [known.group, group] : [group, known.group];
     versions.settled(newer);
     const newest = compare(known.write.version, write.version) >= 0 ? known.write : write;
+    const oldest = compare(known.oldest, write.version) <= 0 ? known.oldest : write.version;
     this.#totals.remove(known.write);
     this.#totals.add(newest);
-    this.#doubts?.set(write.key, { write: newest, group: older });
+    this.#doubts?.set(write.key, { write: newest, group: older, oldest });
   }
 
   /**

@@ -349,7 +349,10 @@ class Turn implements ReplicationListener, Timing {
   }
 
   #finish(found: Omit<ReadResult, "status">): void {
-    if (!this.#slot.inDoubt.isEmpty) this.#confirm(found);
+    if (!this.#slot.inDoubt.isEmpty) {
+      this.#confirm(found);
+      if (this.#onlyReads && this.#mustSettle(found)) return this.#takeLock();
+    }
     const state = this.#apply(found);
     // A refused retry says that its first attempt had no effect. Writing the value again makes sure
     // that no replica can bring the first attempt back.
@@ -369,6 +372,16 @@ class Turn implements ReplicationListener, Timing {
     const { inDoubt } = this.#slot;
     const write = inDoubt.get(this.#first.key);
     if (write && inDoubt.stored(write.key, version)) this.#epoch.publish(write);
+  }
+
+  /**
+   * Whether a read has to settle the key first (C5). After one at level `all`, no earlier write may
+   * appear. And of several writes in doubt, only the newest is ever published (W6).
+   */
+  #mustSettle({ version }: Omit<ReadResult, "status">): boolean {
+    const { inDoubt } = this.#slot;
+    const { key, level } = this.#first;
+    return level === "all" ? inDoubt.get(key) !== undefined : inDoubt.includes(key, version);
   }
 
   // Send.

@@ -164,6 +164,8 @@ const ROWS: Table = {
     ],
     ["C3-deposed", "this.#turn?.hasSent === true", 'this.operation.type === "write" && this.#turn?.hasSent === true'],
     ["C8-batch", "now < this.#deadline", "false"],
+    ["C5-all", "inDoubt.get(key) !== undefined", "false"],
+    ["W6-doubts", "inDoubt.includes(key, version)", "false"],
     ["C6", 'next.level === "all" ? members.length : quorum', "1"],
     [
       "U1",

@@ -21,3 +21,37 @@ test.each([
   expect(bench.held["A"]?.value).toBe("11");
   expect(bench.outcomes[hasty]).toBe(outcome);
 });
+
+function putInDoubt(bench: KeyBench, value: string): void {
+  bench.put(value);
+  bench.after(DEADLINE_MS);
+  bench.refuse("ABC", "LOST");
+}
+
+test.each([
+  ["returns only what watchers have got", [], "second 3.2", ["second"]],
+  ["would return what they never get without W6-doubts", ["W6-doubts"], "first 3.1", []],
+])("W6: with two writes of a key in doubt, a read %s", (_name, without, outcome, expected) => {
+  switchOff(without);
+  const bench = new KeyBench();
+  const published: unknown[] = [];
+  bench.sequencer.epoch.onStored = ({ value }) => void published.push(value);
+  putInDoubt(bench, "first");
+  for (const node of "ABC") bench.held[node] = at(0, "first", { version: [3, 1] });
+  putInDoubt(bench, "second");
+  const read = bench.get();
+  bench.settle();
+  expect([bench.outcomes[read], published]).toEqual([outcome, expected]);
+});
+
+test.each([
+  ["settles a write that no replica has yet", [], "late 3.1"],
+  ["would leave it open without C5-all", ["C5-all"], "before 1.0"],
+])("C5: a read at level all %s", (_name, without, outcome) => {
+  switchOff(without);
+  const bench = new KeyBench();
+  putInDoubt(bench, "late");
+  const read = bench.get({ level: "all" });
+  bench.settle();
+  expect(bench.outcomes[read]).toBe(outcome);
+});
