@@ -9,7 +9,6 @@ import { OPERATIONS_REMEMBERED_MAX, OPERATIONS_REMEMBERED_MS } from "../../../sh
 import { valueWeight, type WireValue } from "../../../shared/model/record.ts";
 import type { WriteOutcome } from "./operation.ts";
 
-const GENERATION_MAX = OPERATIONS_REMEMBERED_MAX / 2;
 /**
  * An answer with a longer `previous` is not kept, because there can be a hundred thousand of them.
  * The outcome of a retry is then unknown.
@@ -62,8 +61,8 @@ export class DedupTable {
    * @param retried Whether the client marked it as a retry
    */
   begin(operation: string, now: number, retried: boolean): Attempt {
-    if (this.#current.table.size >= GENERATION_MAX || now - this.#currentSince > OPERATIONS_REMEMBERED_MS)
-      this.#rotate(now);
+    const isFull = this.#current.table.size >= OPERATIONS_REMEMBERED_MAX / 2;
+    if (isFull || now - this.#currentSince > OPERATIONS_REMEMBERED_MS) this.#rotate(now);
     const hash = fnv1a(operation, this.#salt);
     const previousEntry = this.#previous.table.find(operation, hash);
     const before = previousEntry < 0 ? NO_OUTCOME : this.#previous.table.outcomeOf(previousEntry);

@@ -9,6 +9,12 @@ import { chance, pick, type Streams } from "../world/random.ts";
 export const THRESHOLDS: Readonly<Record<string, Readonly<Record<string, readonly number[]>>>> = {
   "shared/limits.ts": {
     READ_CACHE_BYTES: [3_400], // a smaller one would take no entry
+    OPERATIONS_REMEMBERED_MAX: [2, 20],
+    OPERATIONS_REMEMBERED_MS: [10, 500],
+    IN_DOUBT_MAX: [2, 8],
+    IN_FLIGHT_MAX: [4, 16],
+    QUEUED_MAX: [2, 16],
+    IN_FLIGHT_BYTES_MAX: [100, 1_000],
     JOURNAL_BYTES_MAX: [100, 1_000],
     BATCH_LINE_BYTES: [400, 2_000],
     PAGE_KEYS_UNDER_LOAD: [1, 3],
@@ -30,6 +36,10 @@ export const THRESHOLDS: Readonly<Record<string, Readonly<Record<string, readonl
   "coordinator/core/scan/list-window.ts": { SEARCHED_SLOTS_MAX: [2, 8] },
   "coordinator/core/scan/scan.ts": { NODE_LIMIT_MIN: [1], READS_AT_ONCE: [1] },
   "coordinator/core/sequencer/ttl-throttle.ts": { THROTTLED_FROM_MS: [200] },
+  "coordinator/core/sequencer/dedup.ts": { PREVIOUS_CHARS_MAX: [0, 2], FIRST_CAPACITY: [1] },
+  "coordinator/core/sequencer/key-queue.ts": { BATCH_TASKS_MAX: [1, 2] },
+  "coordinator/core/sequencer/takeover.ts": { ENTRIES_MAX: [1, 4] },
+  "coordinator/core/sequencer/turn.ts": { UPDATING_BYTES_MAX: [1] },
   "coordinator/core/transactions/number-adds.ts": { LISTED_KEYS_MAX: [1, 3] },
   "coordinator/core/transactions/read-keys.ts": { CONCURRENT_READS_MAX: [1, 2] },
   "coordinator/core/transactions/transaction.ts": { DEFERRED_BYTES_MAX: [0, 100] },

@@ -2,6 +2,7 @@
 // break, and the client library's own state machine decides what is retried.
 import { type AtomicMessage, AttemptHistory, type OperationMessage } from "../../../shared/client/requests/retry.ts";
 import { type ErrorCode, KvError } from "../../../shared/errors.ts";
+import { DEADLINE_MS_MAX, OPERATIONS_REMEMBERED_MAX, OPERATIONS_REMEMBERED_MS } from "../../../shared/limits.ts";
 import { changesKeys } from "../../../shared/protocol/operations.ts";
 import { format, highest, parsePair, type Version, ZERO } from "../../../shared/model/record.ts";
 import { checkDurable } from "../checkers/durability.ts";
@@ -39,6 +40,20 @@ interface Connection {
   readonly address: string;
   /** The latest version that its leader has given out, as far as is known here. */
   latest: Version;
+  /** Requests that wait for the answer to the first hello. Undefined: none has to wait. */
+  waiting: (() => void)[] | undefined;
+}
+
+/** No run has more operations. */
+const OPERATIONS_MAX = 10_000;
+
+/**
+ * Without a client id (C14), only the leader's memory stops a first attempt that arrives after its
+ * retry. So clients name themselves, as the library does, in runs that have drawn a short memory.
+ */
+function needsClientId(): boolean {
+  const remembered = { ms: OPERATIONS_REMEMBERED_MS, operations: OPERATIONS_REMEMBERED_MAX };
+  return remembered.ms < DEADLINE_MS_MAX || remembered.operations < OPERATIONS_MAX;
 }
 
 /** An answer, and a version that the leader had given out before it got the request. */
@@ -136,11 +151,19 @@ export class Client<Sent extends ClientMessage> {
     };
     const settle = inTime(this.#world, message, end, () => this.#leave());
     const compact = this.#number % 2 === 0;
-    connection.rpc.ask({ op: "hello", versions: [2, 2], compact }, (answer) => {
+    const named = needsClientId() && { clientId: this.#process.name };
+    connection.rpc.ask({ op: "hello", versions: [2, 2], compact, ...named }, (answer) => {
       // Like the library, it takes no epoch from a coordinator that does not lead.
       after = highest(after, parsePair(String(answer["latest"])) ?? ZERO);
+      for (const waiting of connection.waiting ?? []) waiting();
+      connection.waiting = undefined;
     });
-    connection.rpc.ask(message, settle, compact);
+    const send = (): void => {
+      if (connection.rpc.usable) connection.rpc.ask(message, settle, compact);
+      else settle({ status: "error", code: "NO_LEADER", message: "the connection was lost; nothing was sent" });
+    };
+    if (connection.waiting) connection.waiting.push(send);
+    else send();
   }
 
   #checkDisks(message: ClientMessage, version: Version): void {
@@ -173,7 +196,8 @@ export class Client<Sent extends ClientMessage> {
     const random = this.#random;
     const leader = this.#host.anyCoordinator ? undefined : this.#world.leader;
     const address = leader?.process.name ?? pick(random, [...coordinators.keys()]) ?? "";
-    this.#connection = { rpc: new RpcConnection(network, this.#process, address), address, latest: ZERO };
+    const rpc = new RpcConnection(network, this.#process, address);
+    this.#connection = { rpc, address, latest: ZERO, waiting: needsClientId() ? [] : undefined };
     return this.#connection;
   }
 
