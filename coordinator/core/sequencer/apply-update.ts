@@ -124,7 +124,7 @@ function increment(current: Current, request: RequestOf<"increment">, { time }: 
   if (sum > BigInt(max) || sum < BigInt(min))
     return { type: "keep", answer: { value: text, applied: false, ...lifetimeOf(current, time) } };
   const value = sum.toString();
-  const expiresAt = isNew ? expiryOf(request, time) : current.expiresAt;
+  const expiresAt = isNew ? expiryOf({ ttlMs: request.ttlMs ?? 0 }, time) : current.expiresAt;
   const answer = { value, applied: true, ...lifetimeOf({ expiresAt }, time) };
   return { type: "write", content: { value, expiresAt }, answer };
 }

@@ -89,6 +89,13 @@ test("C8: the retry of a delete knows that its first attempt found a value", () 
   expect(retried).toEqual({ type: "written", version: [2, 1], answer: { found: true } });
 });
 
+test("an increment ignores expiresAt, which is none of its fields and is not validated", () => {
+  const request = { op: "increment", expiresAt: 1 } as const;
+  const replicas = new Replicas([at(1, null), at(1, null), at(1, null)], "ABC");
+  replicas.carryOut(request);
+  expect(replicas.held["A"]).toMatchObject({ value: "1", expiresAt: 0 });
+});
+
 test("C8: a value that is older than the first attempt shows that it has not happened", () => {
   const before = at(5, "7");
   const put = { op: "put", key: "k", value: "8" } as const;
