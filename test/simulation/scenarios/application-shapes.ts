@@ -90,14 +90,16 @@ function retrying(random: Random): Scenario {
     clients: {
       ...scenario.clients,
       keys: [...scenario.clients.keys, COUNTER],
-      levelAll: pick(random, [0, 0.5]),
-      previous: pick(random, [0.1, 0.6]),
+      levelAll: pick(random, [0.2, 0.8]),
+      previous: pick(random, [0.2, 0.7]),
       longValues: 0.5,
       updates: 0.2,
       deletes: 0.15,
       expiring: pick(random, [0, 0.3]),
     },
+    pubsub: false,
     faults: pick<readonly Fault[]>(random, [
+      [],
       ["stop leader", "hand over"],
       ["lose writes", "lose answers", "lose acknowledgements"],
       ["stop leader", "stall disk", "part leader"],

@@ -1,10 +1,11 @@
 // Pipelines whose connections break while the leader lives, so that the library retries operations
-// that this same leader has applied, refused, or never received (C8).
+// that this same leader has applied, refused, or never received (C8). Other pipelines lose their
+// leader while one replica lags behind.
 import type { KvClient } from "../../../../shared/client/client.ts";
 import { KvError } from "../../../../shared/errors.ts";
 import { parsePair, ZERO } from "../../../../shared/model/record.ts";
 import { checkDurable } from "../../checkers/durability.ts";
-import { between, chance, type Random } from "../../world/random.ts";
+import { between, chance, pick, type Random } from "../../world/random.ts";
 import type { World } from "../../world/world.ts";
 import { type Application, type ApplicationContext, sleep } from "../application.ts";
 import { Pipelines } from "./pipelines.ts";
@@ -31,7 +32,8 @@ export class CutPipelines implements Application {
     const pipeline = this.#pipelines.begin(kv, number, random);
     const client = `client ${number}`;
     return async () => {
-      await Promise.all([this.#cut(client), chance(random, 0.1) ? this.#putLoose(kv) : pipeline()]);
+      const fault = chance(random, 0.1) ? this.#cutLeader() : this.#cut(client);
+      await Promise.all([fault, chance(random, 0.1) ? this.#putLoose(kv) : pipeline()]);
     };
   }
 
@@ -50,6 +52,21 @@ export class CutPipelines implements Application {
       network.unblock(from, to);
       await sleep(between(random, 5, SILENCE_MS_MAX));
     }
+  }
+
+  /** The leader restarts, and its last messages to one node are lost. */
+  async #cutLeader(): Promise<void> {
+    const { network, nodes, leader, stream } = this.#world;
+    if (!leader) return;
+    const random = stream("cuts of the leader");
+    const { name } = leader.process;
+    const node = pick(random, [...nodes.keys()]) ?? "";
+    network.block(name, node);
+    await sleep(between(random, 5, SILENCE_MS_MAX));
+    if (leader.process.up) this.#world.crashCoordinator(name);
+    await sleep(5);
+    network.unblock(name, node);
+    if (!leader.process.up) this.#world.startCoordinator(name);
   }
 
   async #putLoose(kv: KvClient): Promise<void> {
