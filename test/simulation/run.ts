@@ -146,6 +146,7 @@ class Run {
       ...options,
       maintenance,
       readCache,
+      checksLineage: true,
       ...(alone === true ? { alone, etcd: false } : { electionTimeoutMs: () => pick(timeouts, timeoutsMs) }),
     });
     this.#random = this.#world.stream("topology changes");
@@ -167,7 +168,7 @@ class Run {
     const readKeys = [...this.#keys, ...(this.#transactors?.keys ?? [])];
     this.#allKeys = [...readKeys, ...(this.#applications?.application.keys ?? [])];
     this.#directReads = new DirectReads(this.#world, this.#keys);
-    this.#quorumReaders = [1, 2].map(
+    this.#quorumReaders = (this.#scenario.quorumReaders === false ? [] : [1, 2]).map(
       (number) => new QuorumReader(this.#world, number, { keys: readKeys, begin: this.#beginReading }),
     );
     if (this.#transactors) this.#transactors.onCommitted = (key) => this.#readAfterCommit(key);
@@ -413,7 +414,7 @@ class Run {
     world.trace("calm");
     const ended = (): boolean =>
       this.#clientsDone &&
-      !this.#faults.emptied &&
+      this.#faults.areDisksSettled &&
       world.rejoining.size === 0 &&
       this.#isTopologySettled &&
       damagedNodes(world).length === 0;

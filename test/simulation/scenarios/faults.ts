@@ -1,13 +1,14 @@
 // Injects faults into a running cluster: crashes, pauses, partitions, disk failures and wrong
 // clocks. Each fault heals after a while, and all of them at the end.
-import { decodeState, type Member } from "../../../shared/model/cluster-state.ts";
+import type { Member } from "../../../shared/model/cluster-state.ts";
 import { damageDisks, leaveOneDamaged } from "./damage.ts";
+import { ElectionFaults } from "./election-faults.ts";
+import { ReplacedDisks } from "./replaced-disks.ts";
 import { COORDINATORS, LeaderFaults } from "./leader-faults.ts";
 import type { Message } from "../world/network.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
 import type { Fault, Scenario } from "./scenario.ts";
 import { step } from "../scripts/script.ts";
-import type { SimulatedNode } from "../world/simulated-node.ts";
 import type { World } from "../world/world.ts";
 
 const STALL_MS_MIN = 300;
@@ -27,6 +28,8 @@ export class Faults {
   readonly #world: World;
   readonly #scenario: Scenario;
   readonly #onLeader: LeaderFaults;
+  readonly #onElection: ElectionFaults;
+  readonly #disks: ReplacedDisks;
   /** When faults strike, and of which kind they are. */
   readonly #schedule: Random;
   /** The stream of the latest fault. How much a fault draws depends on the cluster's state. */
@@ -35,7 +38,7 @@ export class Faults {
   #on = false;
   #staysFull = false;
   /** Whether a node has lost its disk and not joined again yet. */
-  emptied = false;
+  #emptied = false;
   #leaderlessSince: number | undefined;
 
   constructor(world: World, scenario: Scenario) {
@@ -43,11 +46,11 @@ export class Faults {
     this.#scenario = scenario;
     this.#schedule = world.stream("fault schedule");
     this.#random = world.stream("fault 0");
-    this.#onLeader = new LeaderFaults(
-      world,
-      () => this.#random(),
-      (delayMs, undo) => this.#undo(delayMs, undo),
-    );
+    const random = (): number => this.#random();
+    const undoLater = (delayMs: number, undo: () => void): void => this.#undo(delayMs, undo);
+    this.#onLeader = new LeaderFaults(world, random, undoLater);
+    this.#onElection = new ElectionFaults(world, random, undoLater);
+    this.#disks = new ReplacedDisks(world, random);
     const { faults } = scenario;
     if (faults.includes("failed write") || faults.includes("old copy")) world.disks.canBeCopied = true;
   }
@@ -84,6 +87,11 @@ export class Faults {
     }
   }
 
+  /** Whether every node that has lost its disk is back. */
+  get areDisksSettled(): boolean {
+    return !this.#emptied && this.#disks.isSettled;
+  }
+
   get hasFullDisks(): boolean {
     return [...this.#world.nodes.values()].some(({ disk }) => disk.admission !== "puts");
   }
@@ -99,7 +107,7 @@ export class Faults {
       if (!this.#on) return;
       const fault = pick(this.#schedule, faults);
       this.#random = this.#world.stream(`fault ${++this.#count}`);
-      if (fault) this.#strike(fault);
+      if (fault && !this.#onElection.isCopyStarting) this.#strike(fault);
       this.#later();
     });
   }
@@ -146,7 +154,19 @@ export class Faults {
       case "wipe disk":
         return this.#wipe(address);
       case "old copy":
-        return this.#startOldCopy(address);
+        return this.#disks.startOldCopy((original) => this.#crashNode(original));
+      case "replace disk":
+        return this.#disks.replace();
+      case "earlier disk":
+        return this.#disks.putEarlierBack();
+      case "bare majority":
+        return this.#onElection.leaveBareMajority();
+      case "sleeping candidate":
+        return this.#onElection.sleepInCampaign();
+      case "move coordinator":
+        return this.#onElection.moveCoordinator();
+      case "copy coordinator":
+        return this.#onElection.copyCoordinator();
       case "damage disks":
         return damageDisks(world, random);
       case "move nodes":
@@ -257,7 +277,7 @@ export class Faults {
     const world = this.#world;
     const member = this.#expendable(address);
     if (!member) return;
-    this.emptied = true;
+    this.#emptied = true;
     world.crashNode(address);
     world.trace(`disk of ${address} is lost`);
     world.nodes.get(address)?.wipe();
@@ -280,42 +300,9 @@ export class Faults {
       [...coordinators.values()].every(({ diskFull }) => !diskFull) &&
       state.slots.every(({ members }) => members.length > 1) &&
       state.members.every((member) => nodes.get(member.address)?.disk.isCopy !== true);
-    if (this.emptied || rejoining.size > 0 || !safe || leader?.core?.epoch !== Math.max(...epochs.keys()))
+    if (this.#emptied || rejoining.size > 0 || !safe || leader?.core?.epoch !== Math.max(...epochs.keys()))
       return undefined;
     return state.members.find((candidate) => candidate.address === address);
-  }
-
-  /**
-   * A node starts on an old copy of its disk: in its place, or at another address while the real
-   * one runs or is down. The copy is so old that all voters have recorded a later log position
-   * (N11). It is not from the time when its node was the only voter: that goes unnoticed while all
-   * others are down.
-   */
-  #startOldCopy(address: string): void {
-    const world = this.#world;
-    const { nodes } = world;
-    const random = this.#random;
-    const original = nodes.get(address);
-    const member = this.#expendable(address);
-    const state = world.leader?.core?.state;
-    if (!original || !member || !state) return;
-    const copy = original.disk.copy(between(random, 1, original.disk.position));
-    const { identity, positionOffset, voter } = copy.control;
-    if (voter?.state && decodeState(voter.state).voters.length === 1) return;
-    const marks = state.voters
-      .filter(({ id }) => id !== member.id)
-      .map(({ address: at }) => new Map(nodes.get(at)?.disk.control.heard).get(identity.incarnation) ?? 0);
-    copy.mark = Math.min(...marks);
-    if (identity.id !== member.id || copy.position + positionOffset >= copy.mark) return;
-    const isFree = (at: string): boolean => !state.members.some((other) => other.address === at);
-    const elsewhere = chance(random, 0.5) ? [...nodes.keys()].find(isFree) : undefined;
-    const at = elsewhere ?? address;
-    world.trace(`an old copy of ${member.id} starts at ${at}`);
-    if (elsewhere === undefined || chance(random, 0.5)) this.#crashNode(address);
-    world.crashNode(at);
-    (nodes.get(at) as SimulatedNode).disk = copy;
-    world.startNode(at);
-    if (elsewhere !== undefined) world.join({ op: "join", node: member.id, address: at });
   }
 
   /** Some nodes restart at each other's addresses, or at free ones, as containers do. */
@@ -344,7 +331,7 @@ export class Faults {
   #unblock(node: string): void {
     const world = this.#world;
     world.timers.after(OPERATOR_MS, () => {
-      if (!this.emptied) return;
+      if (!this.#emptied) return;
       const { leader } = world;
       const [first] = leader?.core?.state?.operations ?? [];
       const own = first && "node" in first.change && first.change.node === node;
@@ -366,7 +353,7 @@ export class Faults {
         (answer) => {
           if (answer["status"] !== "ok") return this.#joinLater(message);
           world.trace(`${String(message["node"])} is back`);
-          this.emptied = false;
+          this.#emptied = false;
         },
         leader.process.name,
       );

@@ -72,6 +72,8 @@ export interface Scenario {
    * Whether all processes die again and again (outages.ts). It needs a standby, and no spare node.
    */
   readonly outages?: boolean;
+  /** Whether two clients keep reading from the nodes (Q1). Default: yes. */
+  readonly quorumReaders?: boolean;
   /** Mean time between two reads at level `one`. Undefined: none. */
   readonly directReadEveryMs?: number;
   /** Every client must get an answer to this share of its operations. Default: not checked. */
@@ -130,6 +132,12 @@ export type ShapedFault =
   | "long iterations"
   | "restart machine"
   | "old copy"
+  | "replace disk"
+  | "earlier disk"
+  | "bare majority"
+  | "sleeping candidate"
+  | "move coordinator"
+  | "copy coordinator"
   | "damage disks"
   | "move nodes"
   | "fill disks"

@@ -6,6 +6,7 @@
 import { APPLICATION_SHAPES } from "./application-shapes.ts";
 import { rotting } from "./damage-shape.ts";
 import { flickering, overtaking, reserving, returning } from "./scan-shape.ts";
+import { electing } from "./election-shape.ts";
 import type { ClientPlan } from "../workloads/clients.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
 import { COUNTER } from "../workloads/operations.ts";
@@ -558,6 +559,7 @@ export const SHAPES = {
   narrow,
   restored,
   readdressed,
+  electing,
   transacting,
   queueing,
   full,

@@ -1,7 +1,7 @@
 // A coordinator in the simulator: the real core, with virtual connections, files and clock. Its two
 // files survive a crash.
 import { Coordinator, type CoordinatorEffect, type CoordinatorEvent } from "../../../coordinator/core/coordinator.ts";
-import type { ClusterFile } from "../../../shared/model/cluster-state.ts";
+import type { ClusterFile, ClusterState } from "../../../shared/model/cluster-state.ts";
 import type { LocalVoterFile } from "../../../coordinator/core/election/local-voter.ts";
 import { CHANNELS, type Channel } from "../../../coordinator/core/replicas/link.ts";
 import type { Maintenance } from "../../../coordinator/core/leader.ts";
@@ -11,11 +11,12 @@ import type { Alone } from "../../../coordinator/core/alone.ts";
 import type { CoordinatorRole } from "../../../shared/protocol/client-messages.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import { CLOSE_MS, guarded, seededToken } from "./app-tokens.ts";
-import type { Connection, Network } from "./network.ts";
+import type { Connection, Message, Network } from "./network.ts";
 import { asSent } from "../../support/compact-line.ts";
 import type { Process } from "./process.ts";
 import type { SimulatedEtcd } from "./simulated-etcd.ts";
 import { uuid, type Streams } from "./random.ts";
+import type { Lineage } from "../checkers/lineage.ts";
 import { SealCheck } from "../checkers/seal-check.ts";
 
 const REDIAL_MS_MAX = 200;
@@ -34,6 +35,8 @@ export interface CoordinatorHost {
   /** Undefined: voters elect the leader. */
   readonly etcd: SimulatedEtcd | undefined;
   readonly alone: Alone | undefined;
+  readonly lineage: Lineage | undefined;
+  readonly request: (coordinator: SimulatedCoordinator, message: Message) => void;
   readonly role: (coordinator: SimulatedCoordinator, role: CoordinatorRole) => void;
   readonly notice: (coordinator: SimulatedCoordinator, text: string) => void;
 }
@@ -41,6 +44,7 @@ export interface CoordinatorHost {
 export class SimulatedCoordinator {
   readonly process: Process;
   clusterFile: ClusterFile | undefined;
+  voterFile: LocalVoterFile | undefined;
   /** Whether writes to its files fail. */
   diskFull = false;
   /** `--advertise`, from its next start on. */
@@ -53,7 +57,10 @@ export class SimulatedCoordinator {
   readonly #delayed = new Map<number, object[]>();
   readonly #links = new Map<string, Map<Channel, Connection | undefined>>();
   #seals = new SealCheck();
-  #voterFile: LocalVoterFile | undefined;
+  /** The last state that this process has acted on as the leader. */
+  #state: ClusterState | undefined;
+  /** Pending writes of the voter file, which keep their order. */
+  #saves: Extract<CoordinatorEffect, { type: "saveVoter" }>[] = [];
   #wakeAt: number | undefined;
 
   constructor(process: Process, host: CoordinatorHost) {
@@ -80,6 +87,7 @@ export class SimulatedCoordinator {
     this.#clients.clear();
     this.#delayed.clear();
     this.#links.clear();
+    this.#saves = [];
     this.#seals = new SealCheck();
     this.#wakeAt = undefined;
     this.owner = uuid(random) as OwnerId;
@@ -89,7 +97,7 @@ export class SimulatedCoordinator {
         address: this.advertise ?? this.process.name,
         clusterFile: this.clusterFile,
         join: [],
-        voterFile: this.#voterFile,
+        voterFile: this.voterFile,
         voterId: `coordinator:${uuid(random)}`,
         valueBytesMax: VALUE_BYTES_MAX_DEFAULT,
         http: () => undefined,
@@ -123,7 +131,10 @@ export class SimulatedCoordinator {
   #handle(event: CoordinatorEvent): void {
     const { core } = this;
     if (!core) return;
-    for (const effect of core.handle([event], this.process.now)) this.#execute(effect);
+    const effects = core.handle([event], this.process.now);
+    if (core.state && core.state !== this.#state) this.#host.lineage?.confirmed(core.state);
+    this.#state = core.state;
+    for (const effect of effects) this.#execute(effect);
     this.#wake(core.wakeAt);
   }
 
@@ -139,10 +150,12 @@ export class SimulatedCoordinator {
   }
 
   #execute(effect: CoordinatorEffect): void {
+    this.#host.lineage?.observe(effect);
     switch (effect.type) {
       case "answer":
         return this.#answer(effect.client, effect.message);
       case "send":
+        this.#host.request(this, effect.message as Message);
         this.#seals.sent(effect.address, effect.message);
         return this.#links.get(effect.address)?.get(effect.channel)?.send(this.process, asSent(effect.message));
       case "dial":
@@ -155,11 +168,8 @@ export class SimulatedCoordinator {
         for (const connection of this.#links.get(effect.address)?.values() ?? []) connection?.break();
         return;
       case "saveVoter":
-        return this.process.after(this.#host.stream(`disk ${this.process.name}`)() * FILE_MS_MAX, () => {
-          const durable = !this.diskFull;
-          if (durable) this.#voterFile = effect.file;
-          this.#handle({ type: "voterSaved", token: effect.token, durable });
-        });
+        this.#saves.push(effect);
+        return this.process.after(this.#host.stream(`disk ${this.process.name}`)() * FILE_MS_MAX, () => this.#save());
       case "saveCluster":
         if (!this.diskFull || !this.clusterFile) this.clusterFile = effect.file; // the real coordinator tries again
         return;
@@ -183,6 +193,13 @@ export class SimulatedCoordinator {
       case "fault":
         throw new Error(effect.text);
     }
+  }
+
+  #save(): void {
+    const { file, token } = this.#saves.shift()!;
+    const durable = !this.diskFull;
+    if (durable) this.voterFile = file;
+    this.#handle({ type: "voterSaved", token, durable });
   }
 
   #answer(client: number, message: object): void {

@@ -15,6 +15,7 @@ import { SimulatedCoordinator, type CoordinatorHost } from "./simulated-coordina
 import { SimulatedEtcd } from "./simulated-etcd.ts";
 import { SimulatedNode, type DiskFaults } from "./simulated-node.ts";
 import { uncoveredCopy } from "../checkers/damage.ts";
+import { Lineage } from "../checkers/lineage.ts";
 import { switchOff } from "../mutants/switches.ts";
 
 export type { Message } from "./network.ts";
@@ -36,6 +37,8 @@ export interface WorldOptions {
   readonly etcd?: boolean;
   /** Whether the only coordinator and the only node are an embedded store (C18). */
   readonly alone?: boolean | undefined;
+  /** Whether it is a violation if the cluster forgets a confirmed state. Default: no. */
+  readonly checksLineage?: boolean;
   /** Gets a line for everything that happens. */
   readonly trace?: (text: string) => void;
 }
@@ -58,6 +61,9 @@ export class World {
   readonly lost = new Set<string>();
   /** The coordinator that has won each epoch. */
   readonly epochs = new Map<number, string>();
+  readonly lineage: Lineage | undefined;
+  /** Sees each request that a coordinator sends. */
+  onRequest: CoordinatorHost["request"] | undefined;
   readonly #options: WorldOptions;
   readonly #ownTime: OwnTime | undefined;
   readonly #observer: Process;
@@ -73,6 +79,7 @@ export class World {
     this.#observer = new Process("observer", this.timers);
     this.#observer.start();
     if (options.alone === true) this.#ownTime = new OwnTime(0, () => WALL_TIME_AT_START + this.timers.now);
+    if (options.checksLineage === true) this.lineage = new Lineage();
     if (options.etcd === true) this.etcd = new SimulatedEtcd(this.timers, this.stream);
   }
 
@@ -110,8 +117,10 @@ export class World {
     const { id } = node.disk.control.identity;
     if (!node.disk.isCopy || id === undefined) throw new Error(`N11: the data of ${address} is no old copy`);
     if (node.disk.isEmptied) return;
-    node.disk.isEmptied = true;
+    const { disk } = node;
+    disk.isEmptied = true;
     this.timers.after(1, () => {
+      if (node.disk !== disk) return;
       this.crashNode(address);
       this.trace(`node ${address} moves its data aside`);
       node.wipe();
@@ -203,6 +212,8 @@ export class World {
       readCache: this.#options.readCache ?? true,
       etcd: this.etcd,
       alone: this.#ownTime && { time: this.#ownTime },
+      lineage: this.lineage,
+      request: (coordinator, message) => this.onRequest?.(coordinator, message),
       role: (coordinator, role) => {
         const { core, process } = coordinator;
         this.trace(`coordinator ${process.name}: ${role}${core?.epoch === undefined ? "" : ` of epoch ${core.epoch}`}`);
