@@ -114,6 +114,24 @@ export function votesNeeded(voters: readonly unknown[]): number {
   return majority(voters.length);
 }
 
+/**
+ * What a candidate counts. A vote binds one disk, and not a later one with the same id (N1).
+ * @param incarnation Undefined for the vote of a coordinator.
+ */
+export function voteOf(id: string, incarnation: Incarnation | undefined): string {
+  return `${id} ${incarnation ?? ""}`;
+}
+
+/** @param votes Results of `voteOf`. */
+export function missingVoters(state: ClusterState, votes: ReadonlySet<string>): Voter[] {
+  return state.voters.filter(({ id }) => !votes.has(voteOf(id, memberOf(state, id)?.incarnation)));
+}
+
+/** @param votes Results of `voteOf`. */
+export function hasMajority(state: ClusterState, votes: ReadonlySet<string>): boolean {
+  return state.voters.length - missingVoters(state, votes).length >= votesNeeded(state.voters);
+}
+
 /** The processes that renew the leader's lease (C10): the voters, or else the members. */
 export function confirmersOf({
   voters,

@@ -66,7 +66,7 @@ export class Voter {
    */
   prepare(line: NodeRequestOf<"prepare">): PendingAnswer {
     this.#check(line.cluster, line.voter);
-    this.#refuseIfOldCopy(line.mark);
+    this.#checkMark(line.mark);
     return this.#answerVote(() => this.#withNewest(prepare(this.#control.state.voter, line.epoch, line.owner)));
   }
 
@@ -77,7 +77,7 @@ export class Voter {
    */
   accept(line: NodeRequestOf<"accept">): PendingAnswer {
     this.#check(line.cluster, line.voter);
-    this.#refuseIfOldCopy(line.mark);
+    this.#checkMark(line.mark);
     const { fence } = this.#control.state;
     const [epoch] = line.ballot;
     return this.#answerVote(() => {
@@ -159,11 +159,13 @@ export class Voter {
   }
 
   /**
-   * N11: a vote is a record, so an old copy that voted would come closer to its mark.
+   * Refuses a request for another incarnation (N1). An old copy refuses, too: a vote is a record, and
+   * would bring it closer to its mark (N11).
    * @throws KvError WRONG_NODE
    */
-  #refuseIfOldCopy(mark: LogPosition | undefined): void {
+  #checkMark(mark: LogPosition | undefined): void {
     const { log } = this.#control;
+    if (mark && mark[0] !== log[0]) throw new KvError("WRONG_NODE", "the request is for another incarnation");
     if (mark?.[0] === log[0] && log[1] < mark[1])
       throw new KvError("WRONG_NODE", "this node has an old copy of its data", { log });
   }

@@ -13,7 +13,10 @@ import {
   type ClusterState,
   decodeState,
   encodeState,
+  hasMajority,
   memberOf,
+  missingVoters,
+  voteOf,
   type Voter,
   votesNeeded,
 } from "../../../shared/model/cluster-state.ts";
@@ -91,19 +94,18 @@ export class VoterAgreement implements Agreement {
       return false;
     }
     const vote = { ballot, owner, state: encodeState(next), initialize: true };
-    const voters = unionOf(before.voters, next.voters);
     const yes = new Set<string>();
-    const enough = (): boolean => isMajority(before.voters, yes) && isMajority(next.voters, yes);
+    const enough = (): boolean => hasMajority(before, yes) && hasMajority(next, yes);
     const ask = (voter: Voter): Future<Answer> => {
       const answer = this.#voters.accept(before, voter, vote);
       answer.whenDone((found) => {
-        if (succeeded(found)) yes.add(voter.id);
+        if (succeeded(found)) yes.add(voteOf(voter.id, memberOf(before, voter.id)?.incarnation));
         else refused(found);
       });
       return answer;
     };
     for (;;) {
-      const answers = voters.filter(({ id }) => !yes.has(id)).map(ask);
+      const answers = unionOf(missingVoters(before, yes), missingVoters(next, yes)).map(ask);
       yield* wait(gather(this.#timers, answers, VOTE_TIMEOUT_MS, enough));
       if (!active()) return false;
       if (enough()) return true;
@@ -188,12 +190,12 @@ export function* campaign(candidate: VoterCandidate, options: CampaignOptions): 
   if (!known.state)
     return { type: "waiting", missing: [], ...explainBlankNodes(known, candidate.knownAddresses, false) };
   if (known.state.voters.length === 0) return { type: "waiting", missing: [], because: STATE_IN_ETCD };
-  if (!isMajority(known.state.voters, answered)) {
-    const missing = known.state.voters.filter(({ id }) => !answered.has(id));
+  if (!hasMajority(known.state, answered)) {
+    const missing = missingVoters(known.state, answered);
     const addresses = missing.map((voter) => candidate.voters.addressOf(voter));
     const old = explainOldCopies(candidate, missing);
     if (old) return { type: "waiting", missing, ...old };
-    const someDataLeft = known.state.voters.some(({ id, kind }) => kind === "node" && answered.has(id));
+    const someDataLeft = known.state.voters.some((voter) => voter.kind === "node" && !missing.includes(voter));
     return { type: "waiting", missing, ...explainBlankNodes(known, addresses, someDataLeft) };
   }
   let refused = options.prevote ? yield* prevote(candidate, known, known.state) : undefined;
@@ -206,7 +208,7 @@ export function* campaign(candidate: VoterCandidate, options: CampaignOptions): 
 
 /**
  * Step 1. Asks the known addresses, and then those named in the states found, until a majority of
- * the voters has answered. One of them knows the newest state. Returns the voters that answered.
+ * the voters has answered. One of them knows the newest state. Returns their votes (`voteOf`).
  *
  * Addresses at which nodes have asked to join come last. There may be a copy of a voter that also
  * runs at its known address (N11).
@@ -218,7 +220,7 @@ function* discover(candidate: VoterCandidate, known: Discovery): Coroutine<Set<s
   const answered = new Set<string>();
   const asked = new Set<string>();
   let open = true;
-  const enough = (): boolean => known.state !== undefined && isMajority(known.state.voters, answered);
+  const enough = (): boolean => known.state !== undefined && hasMajority(known.state, answered);
   const hasJustStarted = known.epoch === 0;
   const isConclusive = (): boolean => enough() && !(hasJustStarted && known.state?.voters.length === 1);
   const inspect = (address: string): Future<Answer> => {
@@ -268,7 +270,7 @@ function learnFrom(
   const id = found.node ?? found.voter;
   if (typeof id === "string" && address !== undefined)
     known.found.push({ id, incarnation: found.incarnation, address });
-  if (found.voter !== null) answered.add(found.voter);
+  if (found.voter !== null) answered.add(voteOf(found.voter, found.incarnation));
   keepNewest(known, found.ballot, found.state);
 }
 
@@ -339,10 +341,10 @@ function* collectPromises(candidate: VoterCandidate, known: Discovery): Coroutin
   const promised = new Set<string>();
   for (;;) {
     const state = known.state as ClusterState;
-    const open = state.voters.filter(({ id }) => !promised.has(id));
+    const open = missingVoters(state, promised);
     const vote = { epoch, owner: candidate.owner };
     const asked = open.map((voter) => candidate.voters.prepare(state, voter, vote));
-    const missing = votesNeeded(state.voters) - state.voters.filter(({ id }) => promised.has(id)).length;
+    const missing = votesNeeded(state.voters) - (state.voters.length - open.length);
     const found = new Map<string, Answer>();
     asked.forEach((answer, index) => answer.whenDone((result) => void found.set((open[index] as Voter).id, result)));
     yield* wait(
@@ -353,12 +355,12 @@ function* collectPromises(candidate: VoterCandidate, known: Discovery): Coroutin
     if (ahead >= epoch) return { type: "higherEpoch", epoch: ahead };
     for (const [id, answer] of found) {
       if (!succeeded(answer)) continue;
-      promised.add(id);
+      promised.add(voteOf(id, memberOf(state, id)?.incarnation));
       keepNewest(known, answer["ballot"] as Ballot, answer["state"] as string);
     }
     if (known.state !== state) continue;
-    if (!isMajority(state.voters, promised)) {
-      const without = state.voters.filter(({ id }) => !promised.has(id));
+    if (!hasMajority(state, promised)) {
+      const without = missingVoters(state, promised);
       return { type: "waiting", missing: without, ...explainOldCopies(candidate, without) };
     }
     return yield* proposeState(candidate, state, epoch);
@@ -392,10 +394,6 @@ function* proposeState(candidate: VoterCandidate, adopted: ClusterState, epoch: 
 function highestPromise(answers: readonly Answer[]): number {
   const refusals = answers.filter((answer) => answer["code"] === "OUT_PROMISED");
   return Math.max(0, ...refusals.map((answer) => Number(answer["promised"] ?? 0)));
-}
-
-function isMajority(voters: readonly Voter[], yes: ReadonlySet<string>): boolean {
-  return voters.filter(({ id }) => yes.has(id)).length >= votesNeeded(voters);
 }
 
 function unionOf(a: readonly Voter[], b: readonly Voter[]): Voter[] {

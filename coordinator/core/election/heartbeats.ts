@@ -126,7 +126,7 @@ export class Heartbeats {
     const heartbeat = { cluster, epoch, owner, leader: address, ...time.heartbeatTime(timers.now), ...table };
     const catchingUp = this.#host.isCatchingUp?.(target.id) === true && { catchingUp: true };
     const timeout = timeouts.electionMs > ELECTION_TIMEOUT_MS_MIN && { electionTimeoutMs: timeouts.electionMs };
-    return voters.heartbeat(target, { ...heartbeat, ...catchingUp, ...timeout }, timeouts.lostMs);
+    return voters.heartbeat(stateLog.state, target, { ...heartbeat, ...catchingUp, ...timeout }, timeouts.lostMs);
   }
 
   #onAnswer(target: Voter, sentAt: number, answer: Answer): void {
@@ -136,8 +136,6 @@ export class Heartbeats {
     if (code === "FENCED") return leading.sawHigherEpoch(Number(answer["fence"]));
     if (code === "OUT_PROMISED") return leading.sawHigherEpoch(Number(answer["promised"]));
     if (answer["status"] !== "ok") return;
-    // Another node answers at this address. Its vote must not count for this one.
-    if (answer["node"] !== undefined && answer["node"] !== target.id) return;
     this.#host.answered(target.id, answer);
     this.#acknowledged.set(target.id, Math.max(sentAt, this.#acknowledged.get(target.id) ?? 0));
     // A late answer says nothing about the node's clock now.

@@ -108,7 +108,7 @@ export class LocalVoter {
       this.#watch.recordHeartbeat(heartbeat, connection, now);
       this.#time.recordHeartbeat(heartbeat, now);
       this.#recordPositions(heartbeat.cluster, heartbeat.heard ?? []);
-      return { status: "ok", ballot: this.#record?.ballot ?? ZERO, promised, ...this.#time.report(now) };
+      return { status: "ok", node: this.id, ballot: this.#record?.ballot ?? ZERO, promised, ...this.#time.report(now) };
     });
   }
 

@@ -11,6 +11,7 @@ import {
   decodeState,
   majority,
   type Member,
+  memberOf,
   type Voter,
   votesNeeded,
 } from "../../../shared/model/cluster-state.ts";
@@ -61,7 +62,8 @@ export function planRecovery(cluster: string, answers: readonly RespondingNode[]
   if (!newest) return undefined;
   const { state, ballot } = newest;
   const left = state.voters.flatMap((voter) => {
-    const witness = witnesses.find((found) => found.voter === voter.id);
+    const incarnation = memberOf(state, voter.id)?.incarnation;
+    const witness = witnesses.find((found) => found.voter === voter.id && found.incarnation === incarnation);
     return witness ? [{ ...voter, address: witness.address }] : [];
   });
   const present = state.members.flatMap((member) => {

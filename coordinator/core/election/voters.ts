@@ -2,11 +2,12 @@
 // another coordinator's record. A node may have moved. Then the address at which it was last found
 // wins over the one in the cluster state.
 //
-// An answer counts as a refusal if it comes from an old copy of the voter's data, because that has
-// lost promises (N11).
+// An answer counts as a refusal if it comes from another incarnation of the voter (N1), or from an
+// old copy of its data (N11). Both lack promises that the voter has made.
 
 import { type ClusterState, encodeState, memberOf, type Voter } from "../../../shared/model/cluster-state.ts";
 import { type Coroutine, Future, run, sleep, wait } from "../coroutine.ts";
+import type { LogPosition } from "../../../shared/model/log-positions.ts";
 import type { NodeRequestOf } from "../../../shared/protocol/node-messages.ts";
 import type { Ballot, ClusterId } from "../../../shared/model/record.ts";
 import { type Answer, failure } from "../replicas/link.ts";
@@ -69,7 +70,7 @@ export class Voters {
   prepare(state: ClusterState, voter: Voter, vote: Pick<NodeRequestOf<"prepare">, "epoch" | "owner">): Future<Answer> {
     const request = { ...this.#addressee(state, voter), ...vote };
     if (voter.id === this.local.id) return this.local.prepare(request);
-    return this.#callWhenConnected(this.addressOf(voter), { op: "prepare", ...request });
+    return onlyFrom(state, voter, this.#callWhenConnected(this.addressOf(voter), { op: "prepare", ...request }));
   }
 
   /** Asks whether the voter would support a new candidate (V4). */
@@ -80,6 +81,7 @@ export class Voters {
   }
 
   heartbeat(
+    state: ClusterState,
     target: Voter,
     heartbeat: Omit<NodeRequestOf<"heartbeat">, "id" | "op">,
     timeoutMs: number,
@@ -87,9 +89,13 @@ export class Voters {
     const { now } = this.#links.timers;
     const { changes } = this.logs;
     const heard = this.logs.updatesFor(target.id, now);
-    const answer = this.#heartbeat(target, { ...heartbeat, ...(heard && { heard }) }, timeoutMs);
-    answer.whenDone(({ status, node, log }) => {
-      if (status !== "ok" || (node !== undefined && node !== target.id)) return this.logs.lost(target.id);
+    const answer = onlyFrom(
+      state,
+      target,
+      this.#heartbeat(target, { ...heartbeat, ...(heard && { heard }) }, timeoutMs),
+    );
+    answer.whenDone(({ status, log }) => {
+      if (status !== "ok") return this.logs.lost(target.id);
       this.logs.record([log]);
       if (heard) this.logs.acknowledged(target.id, changes);
     });
@@ -138,7 +144,7 @@ export class Voters {
   ): Future<Answer> {
     const request = { ...this.#addressee(state, voter), ...vote };
     if (voter.id === this.local.id) return this.local.accept(request);
-    return this.#callWhenConnected(this.addressOf(voter), { op: "accept", ...request });
+    return onlyFrom(state, voter, this.#callWhenConnected(this.addressOf(voter), { op: "accept", ...request }));
   }
 
   #addressee(state: ClusterState, { id }: Voter): Pick<NodeRequestOf<"accept">, "cluster" | "voter" | "mark"> {
@@ -161,6 +167,20 @@ export class Voters {
     while (!link.isUp("control") && timers.now < until) yield* wait(sleep(timers, CONNECT_POLL_MS));
     return yield* wait(link.call(message, until - timers.now));
   }
+}
+
+/**
+ * N1: turns the consent of any other voter or disk into a refusal. A heartbeat names neither, and a
+ * node of 0.6.0 votes for every incarnation of its id.
+ */
+function onlyFrom(state: ClusterState, { id }: Voter, answer: Future<Answer>): Future<Answer> {
+  const checked = new Future<Answer>();
+  answer.whenDone((found) => {
+    const { node = id, log } = found as { readonly node?: string; readonly log?: LogPosition };
+    const isOther = node !== id || log?.[0] !== memberOf(state, id)?.incarnation;
+    checked.resolve(succeeded(found) && isOther ? failure("WRONG_NODE", `another voter answers for ${id}`) : found);
+  });
+  return checked;
 }
 
 export function succeeded(answer: Answer): boolean {

@@ -41,9 +41,13 @@ const ROWS: Table = {
     ["E5", "clusterTime: (now) => <<this.#clusterTime(now)>>", "this.#time.report(now).wallTime"],
   ],
   "storage-node/core/healing.ts": [["N13-late", "changed < 0", "true"]],
-  "storage-node/core/voter.ts": [["N11-votes", "log[1] < mark[1]", "false"]],
   "storage-node/core/direct-reads.ts": [["Q3", "this.#node.registers.openJournals.mayChange(slot, key, now)", "false"]],
   "storage-node/core/open-journals.ts": [["Q3-generation", "this.#generation++", "undefined"]],
+  "storage-node/core/voter.ts": [
+    ["N1-votes", "mark[0] !== log[0]", "false"],
+    ["N11-votes", "log[1] < mark[1]", "false"],
+  ],
+  "shared/model/cluster-state.ts": [["N1-promises", 'incarnation ?? ""', '""']],
   "storage-node/core/registers.ts": [
     ["N4", "order > 0", "order !== 0"],
     ["N4-durable", "<<wait.raiseTo(pending.position)>>; // N4", "undefined"],
@@ -319,7 +323,11 @@ const ROWS: Table = {
 
   // Addresses and handovers.
   "coordinator/core/election/standby.ts": [["V6-standby", "this.#askForAddresses()", "undefined"]],
-  "coordinator/core/election/voters.ts": [["V6", "this.#addresses.clear()", "undefined"]],
+  "coordinator/core/election/voters.ts": [
+    ["N1-answers", "log?.[0] !== memberOf(state, id)?.incarnation", "false"],
+    ["N1-heartbeats", "node !== id", "false"],
+    ["V6", "this.#addresses.clear()", "undefined"],
+  ],
   "coordinator/core/election/campaign.ts": [["N11-only-voter", "known.epoch === 0", "false"]],
   "coordinator/core/leader.ts": [["V6-replaced", "this.#host.voters.recordAddress(node, address)", "undefined"]],
   "coordinator/core/requests/rejoin.ts": [
