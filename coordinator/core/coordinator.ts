@@ -141,10 +141,7 @@ export class Coordinator {
     const voterId = options.voterFile?.seat ?? options.voterId;
     const persist = (file: LocalVoterFile, token: number): void =>
       void this.#effects.push({ type: "saveVoter", file, token });
-    this.#voters = new Voters(
-      this.#links,
-      new LocalVoter(voterId, options.voterFile, { persist, wallClock: options.wallClock }),
-    );
+    this.#voters = new Voters(this.#links, new LocalVoter(voterId, options.voterFile, { ...options, persist }));
     this.#etcd = new EtcdCalls((effect) => void this.#effects.push(effect));
     this.#agreement = this.#createAgreement(options.etcd);
     this.#cluster = options.clusterFile?.cluster;

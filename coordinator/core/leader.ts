@@ -169,6 +169,7 @@ export class Leader {
     };
     const stateLog = new StateLog(host.agreement, leading, won, (state) => this.#accepted(state));
     voters.logs.onStateChange(won.state);
+    voters.local.follow(won);
     const doubts = new InDoubtTotals();
     const hasJournal = won.state.journals === true;
     const options = { epoch: won.epoch, changes: this.slotChanges, hasJournal, doubts };
@@ -372,6 +373,7 @@ export class Leader {
 
   #accepted(state: ClusterState): void {
     this.#host.voters.logs.onStateChange(state);
+    this.#host.voters.local.follow(this.epoch.stateLog);
     this.epoch.peers.refresh();
     this.heartbeats.sendAll();
     this.epoch.hints.onStateChange(state);

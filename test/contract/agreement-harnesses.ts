@@ -75,7 +75,12 @@ function linksIn(world: World, process: Process): Links {
 function votersOf(links: Links, name: string): Voters {
   const voters = new Voters(
     links,
-    new LocalVoter(`coordinator:${name}`, undefined, { persist: () => undefined, wallClock: () => 0 }),
+    new LocalVoter(`coordinator:${name}`, undefined, {
+      address: addressOf(name),
+      uuid: () => name,
+      persist: () => undefined,
+      wallClock: () => 0,
+    }),
   );
   for (const address of NODES) voters.addKnownAddress(address);
   return voters;

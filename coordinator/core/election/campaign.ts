@@ -215,27 +215,37 @@ export function* campaign(candidate: VoterCandidate, options: CampaignOptions): 
  *
  * An old copy from the time when its node was the only voter is a majority by itself (N11). So a
  * process that has seen no epoch yet waits for the other known addresses before it trusts one voter.
+ *
+ * If the state lists this coordinator's vote at another address, its file may be a copy (V8). It
+ * gives that vote up if a majority answers without it. Otherwise it assumes that it has moved.
  */
 function* discover(candidate: VoterCandidate, known: Discovery): Coroutine<Set<string>> {
   const answered = new Set<string>();
   const asked = new Set<string>();
   let open = true;
-  const enough = (): boolean => known.state !== undefined && hasMajority(known.state, answered);
+  const { local } = candidate.voters;
+  const ownVote = new Set<string>();
+  const allVotes = (): Set<string> => new Set([...answered, ...ownVote]);
+  const isDisplaced = (): boolean => known.state !== undefined && local.isDisplaced(known.state);
+  const enough = (): boolean =>
+    known.state !== undefined &&
+    hasMajority(known.state, isDisplaced() ? lastingVotes(known.state, answered, local.id) : allVotes());
   const hasJustStarted = known.epoch === 0;
   const isConclusive = (): boolean => enough() && !(hasJustStarted && known.state?.voters.length === 1);
   const inspect = (address: string): Future<Answer> => {
     asked.add(address);
     const answer = candidate.voters.inspect(address);
     answer.whenDone((found) => {
-      if (open) learnFrom(candidate, known, found, address, answered);
+      // The old address of a coordinator may still lead to itself.
+      if (open && found["address"] !== candidate.address) learnFrom(candidate, known, found, address, answered);
     });
     return answer;
   };
   const named = (): string[] =>
     known.state ? [...known.state.voters, ...known.state.members].map(({ address }) => address) : [];
-  const own = candidate.voters.local.inspect();
+  const own = local.inspect();
   candidate.voters.logs.record(own["heard"]);
-  learnFrom(candidate, known, own, undefined, answered);
+  learnFrom(candidate, known, own, undefined, ownVote);
   const unasked = (addresses: readonly string[]): string[] =>
     [...new Set(addresses)].filter((address) => !asked.has(address) && address !== candidate.address);
   let round = unasked([...named(), ...candidate.knownAddresses]);
@@ -251,7 +261,15 @@ function* discover(candidate: VoterCandidate, known: Discovery): Coroutine<Set<s
     const member = known.state?.members.find((one) => one.id === id);
     if (incarnation === undefined || member?.incarnation === incarnation) candidate.voters.recordAddress(id, address);
   }
-  return answered;
+  if (isDisplaced() && enough()) local.takeNewId(candidate.cluster);
+  return allVotes();
+}
+
+/** V8: while the third vote changes hands, the other coordinator may give up its own, too. */
+function lastingVotes({ voters }: ClusterState, answered: ReadonlySet<string>, ownId: string): Set<string> {
+  const votes = new Set(answered);
+  for (const { id, kind } of voters) if (kind === "coordinator" && id !== ownId) votes.delete(voteOf(id, undefined));
+  return votes;
 }
 
 function learnFrom(

@@ -2,14 +2,19 @@
 // keeps it in a file beside its cluster file and follows the same rules as a voting node (V1–V4).
 // Every answer waits until the record is on disk. If it cannot be written, the vote is refused, and
 // the next request tries to write it again.
+//
+// An operator may copy the file with its directory. So a vote gets a new id unless the cluster state
+// lists it at this coordinator's address (V8). The leader then replaces the old id, like any voter
+// that does not answer.
 
+import type { ClusterState } from "../../../shared/model/cluster-state.ts";
 import { FollowedTime } from "../../../shared/model/cluster-time.ts";
 import { Future } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { NodeRequestOf } from "../../../shared/protocol/node-messages.ts";
 import { LOG_POSITIONS_MAX } from "../../../shared/limits.ts";
 import { higherPositions, type LogPosition, withPositions } from "../../../shared/model/log-positions.ts";
-import { type ClusterId, ZERO } from "../../../shared/model/record.ts";
+import { type ClusterId, compare, ZERO } from "../../../shared/model/record.ts";
 import {
   accept,
   applyVoterChange,
@@ -20,6 +25,7 @@ import {
   type VoterRecord,
 } from "../../../shared/model/voter.ts";
 import { type Answer, failure } from "../replicas/link.ts";
+import type { AcceptedState } from "./agreement.ts";
 
 /** The content of the voter file. */
 export interface LocalVoterFile {
@@ -34,6 +40,9 @@ export interface LocalVoterFile {
 }
 
 export interface LocalVoterHost {
+  /** Where others reach this coordinator. */
+  readonly address: string;
+  readonly uuid: () => string;
   /** Writes the file and then calls `persisted` with the token. Calls must keep their order. */
   readonly persist: (file: LocalVoterFile, token: number) => void;
   /** Milliseconds since 1970. */
@@ -44,14 +53,16 @@ const NOT_SAVED = failure("DISK_FULL", "this coordinator cannot write its voter 
 
 export class LocalVoter {
   readonly #time: FollowedTime;
-  readonly id: string;
+  readonly #host: LocalVoterHost;
+  #id: string;
+  /** Whether this process has made the id, and has not seen it among the voters yet. */
+  #isUnused: boolean;
   #cluster: ClusterId | undefined;
   #record: VoterRecord | undefined;
   #logPositions: readonly LogPosition[];
   /** Whether the id is on disk. Before that, it must not join the voter set. */
   #idSaved: boolean;
   readonly #watch = new LeaderFailureDetector();
-  readonly #persist: (file: LocalVoterFile, token: number) => void;
   #tokens = 0;
   /** Running saves by token. The value is whether the file was written. */
   readonly #saving = new Map<number, Future<boolean>>();
@@ -59,15 +70,40 @@ export class LocalVoter {
   #lastSave = new Future<boolean>();
   #failed = false;
 
-  constructor(id: string, file: LocalVoterFile | undefined, { persist, wallClock }: LocalVoterHost) {
-    this.#time = new FollowedTime(wallClock);
-    this.id = id;
+  constructor(id: string, file: LocalVoterFile | undefined, host: LocalVoterHost) {
+    this.#time = new FollowedTime(host.wallClock);
+    this.#host = host;
+    this.#id = id;
+    this.#isUnused = file === undefined;
     this.#cluster = file?.cluster;
     this.#record = file?.record;
     this.#logPositions = file?.heard ?? [];
     this.#idSaved = file !== undefined;
-    this.#persist = persist;
     this.#lastSave.resolve(true);
+  }
+
+  get id(): string {
+    return this.#id;
+  }
+
+  /** Whether the state lists this vote at another address: its file was moved or copied. */
+  isDisplaced({ voters }: ClusterState): boolean {
+    return voters.some(({ id, address }) => id === this.#id && address !== this.#host.address);
+  }
+
+  /** V8: gets every confirmed state. An id that has left the voters never joins them again. */
+  follow({ ballot, state }: AcceptedState): void {
+    if (compare(ballot, this.#record?.ballot ?? ZERO) < 0) return; // of a deposed leader
+    const listed = state.voters.find(({ id }) => id === this.#id);
+    if (listed?.address === this.#host.address) this.#isUnused = false;
+    else if (listed || !this.#isUnused) this.takeNewId(state.cluster);
+  }
+
+  /** Keeps the record and the marks, which help to detect old copies (N11). */
+  takeNewId(cluster: ClusterId): void {
+    this.#id = `coordinator:${this.#host.uuid()}`;
+    this.#isUnused = true;
+    if (this.#record) this.#save(cluster, this.#record);
   }
 
   prepare(request: Omit<NodeRequestOf<"prepare">, "id" | "op">): Future<Answer> {
@@ -134,6 +170,7 @@ export class LocalVoter {
       status: "ok",
       cluster: this.#cluster ?? null,
       node: null,
+      address: this.#host.address,
       voter: record ? this.id : null,
       fence: 0,
       promised: record?.promised ?? 0,
@@ -191,6 +228,9 @@ export class LocalVoter {
     const token = ++this.#tokens;
     this.#lastSave = new Future();
     this.#saving.set(token, this.#lastSave);
-    this.#persist({ format: 1, seat: this.id, cluster, ...(record && { record }), heard: this.#logPositions }, token);
+    this.#host.persist(
+      { format: 1, seat: this.id, cluster, ...(record && { record }), heard: this.#logPositions },
+      token,
+    );
   }
 }

@@ -231,6 +231,7 @@ export class Standby {
     this.sawEpoch(epoch);
     if (state !== undefined && compare(ballot, this.#newest?.ballot ?? ZERO) > 0) {
       this.#newest = { ballot, state: decodeState(state) };
+      this.#host.voters.local.follow(this.#newest);
       this.#host.newState(this.#newest.state);
     }
     return takeover === true;

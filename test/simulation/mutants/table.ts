@@ -328,6 +328,10 @@ const ROWS: Table = {
     ["N1-heartbeats", "node !== id", "false"],
     ["V6", "this.#addresses.clear()", "undefined"],
   ],
+  "coordinator/core/election/local-voter.ts": [
+    ["V8", "address !== this.#host.address", "false"],
+    ["V8-follow", "listed || !this.#isUnused", "false"],
+  ],
   "coordinator/core/election/campaign.ts": [["N11-only-voter", "known.epoch === 0", "false"]],
   "coordinator/core/leader.ts": [["V6-replaced", "this.#host.voters.recordAddress(node, address)", "undefined"]],
   "coordinator/core/requests/rejoin.ts": [

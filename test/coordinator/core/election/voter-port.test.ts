@@ -77,6 +77,8 @@ test("V2: no answer leaves before the record is on disk, not even a refusal", ()
   const saved: { readonly file: LocalVoterFile; readonly token: number }[] = [];
   const voter = new LocalVoter("coordinator:1", undefined, {
     persist: (file, token) => void saved.push({ file, token }),
+    address: FIRST,
+    uuid: () => "2",
     wallClock: () => 0,
   });
   const cluster = "c" as ClusterId;
@@ -110,6 +112,8 @@ test("V2: a vote that could not be written is refused, and the next request writ
       if (!full) files.push(file);
       tokens.push(token);
     },
+    address: FIRST,
+    uuid: () => "2",
     wallClock: () => 0,
   });
   const said = (answer: Future<Answer>): unknown => {
