@@ -2,9 +2,13 @@
 //
 // A standby discovers the cluster and tries to win an epoch. If a leader is alive, it stands by: it
 // long-polls that leader with `follow`, and the answer comes with the next heartbeat, or at once if
-// the state has changed. When the leader is silent for one to two election timeouts, closes the
-// connection, hands over, or has lost its majority (C10), the standby tries to win again. It needs
-// no data for that, only addresses, because voters or etcd keep the cluster state.
+// the state has changed. When the leader is silent, closes the connection, hands over, or has lost
+// its majority (C10), the standby tries to win again. It needs no data for that, only addresses,
+// because voters or etcd keep the cluster state.
+//
+// With an election timeout of T, a hung leader is replaced after about 2 T + 1 s: a poll ends when
+// its link has been silent for T, the standby's random timeout of T to 2 T is over after the second
+// one, and the pre-vote then has to succeed twice (V4).
 
 import { LEADER_DISCONNECTED_MS } from "../../../shared/limits.ts";
 import type { CertificateReport } from "../../../shared/model/certificates.ts";
