@@ -135,7 +135,10 @@ export class TopologyRequests {
       return yield* this.#request(requester, change);
     }
     const running = leader.state.operations.find(({ change: other }) => isSameNode(other, change));
-    if (running) {
+    // That operation never ends if the node has lost the disk with which it began.
+    const added = memberOf(leader.state, node)?.incarnation;
+    const hasLostDisk = added !== undefined && added !== (request.incarnation ?? added);
+    if (running && !hasLostDisk) {
       const listener = this.#listener(requester);
       leader.topology.watch(running.id, listener);
       const status = leader.topology.operations().find(({ operation }) => operation === running.id);

@@ -334,6 +334,7 @@ const ROWS: Table = {
   ],
   "coordinator/core/election/campaign.ts": [["N11-only-voter", "known.epoch === 0", "false"]],
   "coordinator/core/leader.ts": [["V6-replaced", "this.#host.voters.recordAddress(node, address)", "undefined"]],
+  "coordinator/core/requests/topology.ts": [["N1-join", "!hasLostDisk", "true"]],
   "coordinator/core/requests/rejoin.ts": [
     ["V6-join", "if (<<hasLeft>> ||", "false"],
     ["V6-sender", "if (<<!isSender>>)", "false"],
