@@ -21,7 +21,8 @@ export function* targetPlacement(state: ClusterState): Work<(readonly NodeId[])[
   const nodes = { absent: idsOf("away", "replaced"), replaced: idsOf("replaced"), leaving: idsOf("draining") };
   const members = state.members.filter(({ id }) => !nodes.replaced.has(id) && !nodes.leaving.has(id));
   const placed = yield* place({ old, members, copies, seed });
-  if (nodes.absent.size === 0) return placed;
+  // All nodes drain if one returns to its removal after that of the last other one has begun.
+  if (nodes.absent.size === 0) return members.length > 0 ? placed : old;
   return yield* forAllSlots((slot) => adjustForAbsentMembers(old[slot] ?? [], placed[slot] ?? [], copies, nodes));
 }
 
