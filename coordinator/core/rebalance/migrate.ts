@@ -135,7 +135,10 @@ function* commit({ epoch, changes, stamp, rewrites, applyPlacements }: Migration
   const losesCopies = changes.some(({ slot, old }) => old.length < epoch.slot(slot).members.length);
   const purged = losesCopies ? epoch.nextVersion() : undefined;
   const change = purged ? (state: ClusterState) => ({ ...applyPlacements(state), purged }) : applyPlacements;
+  // No cursor may pass that version before the state has it, however long the voters take.
+  const unsettled = purged && epoch.doubts.versions.began();
   if (!(yield* epoch.propose(change))) return false;
+  if (unsettled) epoch.doubts.versions.settled(unsettled);
   for (const { slot, next, added } of changes) {
     epoch.slot(slot).commit(next, stamp);
     for (const id of added) {
