@@ -32,7 +32,7 @@ import { starvedIn } from "./checkers/starvation.ts";
 import { Transactors } from "./workloads/transactors.ts";
 import { installVirtualTime } from "./world/virtual-time.ts";
 import { prefixesFor, type SharedWatcher, Watchers } from "./workloads/watchers.ts";
-import { World } from "./world/world.ts";
+import { TimeLimitError, World } from "./world/world.ts";
 import { hasZones, zoneAt, Zones } from "./scenarios/zones.ts";
 import { simulateParts, simulateSlots, simulateThresholds } from "./mutants/switches.ts";
 import { drawThresholds } from "./mutants/thresholds.ts";
@@ -420,7 +420,8 @@ class Run {
       damagedNodes(world).length === 0;
     try {
       await this.#runUntil(ended, CALM_MS_MAX);
-    } catch {
+    } catch (error) {
+      if (!(error instanceof TimeLimitError)) throw error;
       const { leader } = world;
       const open = leader ? world.ask({ op: "ops" }, 1_000, leader.process.name)["operations"] : "no leader";
       const { voters, members } = leader?.core?.state ?? {};
@@ -465,7 +466,8 @@ class Run {
     const world = this.#world;
     try {
       world.runUntil(() => this.#allKeys.every((key) => isEqual(world, key)), EQUAL_MS_MAX);
-    } catch {
+    } catch (error) {
+      if (!(error instanceof TimeLimitError)) throw error;
       const different = this.#allKeys.filter((key) => !isEqual(world, key));
       throw new Error(`C9: replicas did not become equal: ${different.join(", ")}`);
     }

@@ -43,6 +43,9 @@ export interface WorldOptions {
   readonly trace?: (text: string) => void;
 }
 
+/** A condition has not come true in time. Any other error of a run is a failed assertion. */
+export class TimeLimitError extends Error {}
+
 export class World {
   /** Whether a leader had to guess the time (E2). */
   isTimeUnsure = false;
@@ -290,7 +293,7 @@ export class World {
 
   #step(limit: number): void {
     const next = this.timers.nextAt;
-    if (next === undefined || next > limit) throw new Error(`the condition did not come true by ${limit} ms`);
+    if (next === undefined || next > limit) throw new TimeLimitError(`the condition did not come true by ${limit} ms`);
     this.timers.advance(next);
   }
 
