@@ -301,6 +301,7 @@ const ROWS: Table = {
   ],
 
   // Moving slots.
+  "coordinator/core/rebalance/migrate.ts": [["W4-slow", "epoch.doubts.versions.began()", "undefined"]],
   "coordinator/core/rebalance/ready.ts": [
     ["M7", "for (const move of moves)", "return { ready: moves, silent, lost: lostSlots(lost) };"],
   ],
@@ -332,7 +333,30 @@ const ROWS: Table = {
     ["V8", "address !== this.#host.address", "false"],
     ["V8-follow", "listed || !this.#isUnused", "false"],
   ],
-  "coordinator/core/election/campaign.ts": [["N11-only-voter", "known.epoch === 0", "false"]],
+  "coordinator/core/election/campaign.ts": [
+    ["N11-only-voter", "known.epoch === 0", "false"],
+    ["C1-adopt", 'keepNewest(known, answer["ballot"]', "continue;"],
+    [
+      "C1-again",
+      "if (known.state !== state)",
+      "if (hasMajority(state, promised)) return yield* proposeState(candidate, known.state, epoch);",
+    ],
+    ["C1-rewrite", "const text = encodeState(state);", 'return { type: "won", epoch, ballot, state };'],
+    ["V5-old", "hasMajority(before, yes)", "true"],
+  ],
+  "coordinator/core/election/voter-set.ts": [
+    [
+      "V5",
+      "<<nextVoterSets(state, conditions)>>.find",
+      "nextVoterSets(state, conditions).map(() => targetVoters(state, conditions))",
+    ],
+  ],
+  "shared/model/voter.ts": [
+    ["V1", "if (!record) throw", 'record ??= { promised: 0, owner: "", ballot: ZERO, state: "" };'],
+    ["V2", "owner === known.owner", "true"],
+    ["V2", "owner !== known.owner", "false"],
+    ["V3", "ballot[0] < known.promised", "false"],
+  ],
   "coordinator/core/leader.ts": [["V6-replaced", "this.#host.voters.recordAddress(node, address)", "undefined"]],
   "coordinator/core/requests/topology.ts": [["N1-join", "!hasLostDisk", "true"]],
   "coordinator/core/requests/rejoin.ts": [

@@ -1,5 +1,6 @@
 // Faults of elections: bare majorities, candidates that sleep, and coordinators whose files are
-// moved or copied.
+// moved, copied or restored.
+import { votesNeeded } from "../../../shared/model/cluster-state.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
 import type { SimulatedCoordinator } from "../world/simulated-coordinator.ts";
 import type { World } from "../world/world.ts";
@@ -98,8 +99,23 @@ export class ElectionFaults {
     copy.voterFile = original.voterFile;
     world.network.heal();
     this.#startAll();
-    if (chance(this.#random, 0.3)) world.crashCoordinator(original.process.name);
+    const isVoteChanging = world.lineage?.candidates.some(({ voters }) => voters.length % 2 === 0) === true;
+    if (!isVoteChanging && chance(this.#random, 0.3)) world.crashCoordinator(original.process.name);
     this.#copy = copy;
+  }
+
+  /** A coordinator is restored from a backup. As the manual says, its voter file is deleted. */
+  restoreCoordinator(): void {
+    const world = this.#world;
+    const coordinator = pick(this.#random, [...world.coordinators.values()]);
+    const keepsMajority = world.lineage?.candidates.every(
+      ({ voters }) => voters.filter(({ kind }) => kind === "node").length >= votesNeeded(voters),
+    );
+    if (!coordinator || keepsMajority !== true) return;
+    world.trace(`coordinator ${coordinator.process.name} loses its vote`);
+    world.crashCoordinator(coordinator.process.name);
+    coordinator.voterFile = undefined;
+    world.startCoordinator(coordinator.process.name);
   }
 
   #twoCoordinators(): (SimulatedCoordinator | undefined)[] {

@@ -10,6 +10,7 @@ const OTHER_FAULTS: readonly Fault[] = [
   "strand leader",
   "sleeping candidate",
   "move coordinator",
+  "restore coordinator",
   "copy coordinator",
   "replace disk",
   "old copy",

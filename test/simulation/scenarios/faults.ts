@@ -165,6 +165,8 @@ export class Faults {
         return this.#onElection.sleepInCampaign();
       case "move coordinator":
         return this.#onElection.moveCoordinator();
+      case "restore coordinator":
+        return this.#onElection.restoreCoordinator();
       case "copy coordinator":
         return this.#onElection.copyCoordinator();
       case "damage disks":

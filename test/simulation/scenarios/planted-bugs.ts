@@ -22,6 +22,10 @@ export interface PlantedBug {
 const MISS_PROBABILITY = 1e-6;
 
 export const PLANTED_BUGS: readonly PlantedBug[] = [
+  bug("N1-promises", "electing", "the promise of a lost disk counts for its successor"),
+  bug("N1-votes+N1-answers", "electing", "a disk that was replaced votes in place of its successor"),
+  bug("N1-heartbeats", "electing", "a coordinator confirms heartbeats for a vote that it does not have"),
+  bug("N1-join", "electing", "a node that loses its disk while it is being added never joins"),
   bug("N2+N6-raise", "rivals", "a node accepts an old leader after it has answered a new one"),
   bug("N3", "rivals", "a node answers a new leader before earlier writes are on disk"),
   bug("N4", "late", "a late write replaces a newer value", 0.07),
@@ -49,6 +53,9 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("V7", "any", "a leader hands over to a standby that clients cannot reach"),
   bug("V7-stalled", "any", "a leader holds all operations for a standby that has stalled"),
   bug("V7-once", "any", "two stepdowns ask two standbys, which depose each other"),
+  bug("V8", "electing", "a copy of a coordinator leads with the vote of the original"),
+  bug("V8-follow", "electing", "a standby keeps the id of the leader's vote"),
+  bug("C1-adopt", "electing", "a candidate ignores the newer state that comes with a promise"),
   bug("C3-batch", "hasty", "the writes of a batch share one version", 0.7),
   bug("C3-order", "hasty", "a write overtakes a read of its own connection"),
   bug("C3-deposed", "pipelining", "a deposed leader redirects a read, although it has sent a later write"),
@@ -134,6 +141,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("W3", "any", "a catch-up read ends after a newer change was published", 0.005),
   bug("W3-recovery", "transacting", "a slot that moves before it is recovered publishes an old value"),
   bug("W3-tombstone", "returning", "a catch-up believes a tombstone that only one replica has"),
+  bug("W4-slow", "decimated", "watchers keep lost keys if the commit of a forced removal is slow"),
   bug("W3-now", "transacting", "a watch that begins during a recovery misses what a move writes again"),
   bug("W6", "transacting", "a transaction is published only when its keys are written", 0.22),
   bug("W9", "any", "the cursor of a connection passes changes that were dropped for a slow watch"),

@@ -143,7 +143,9 @@ export class ReplacedDisks {
 export function isPresent(world: World, state: ClusterState, id: string): boolean {
   const member = memberOf(state, id);
   if (member) return hasOwnDisk(world, member);
-  return [...world.coordinators.values()].some(({ voterFile }) => voterFile?.seat === id);
+  return [...world.coordinators.values()].some(
+    ({ voterFile }) => voterFile?.seat === id && voterFile.record !== undefined,
+  );
 }
 
 function hasOwnDisk({ nodes }: World, { address, incarnation }: Member): boolean {

@@ -137,6 +137,7 @@ export type ShapedFault =
   | "bare majority"
   | "sleeping candidate"
   | "move coordinator"
+  | "restore coordinator"
   | "copy coordinator"
   | "damage disks"
   | "move nodes"

@@ -20,10 +20,12 @@ import { RETRY_SCRIPTS } from "./retries.ts";
 import type { Scripts } from "./script.ts";
 import { STORAGE_NODE_SCRIPTS } from "./storage-nodes.ts";
 import { TRANSACTION_SCRIPTS } from "./transactions.ts";
+import { VOTE_SCRIPTS } from "./votes.ts";
 import { WATCH_SCRIPTS } from "./watches.ts";
 
 export const SCRIPTS: Scripts = {
   ...STORAGE_NODE_SCRIPTS,
+  ...VOTE_SCRIPTS,
   ...ADDRESS_SCRIPTS,
   ...HANDOVER_SCRIPTS,
   ...LEADER_SCRIPTS,

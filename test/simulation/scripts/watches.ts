@@ -2,7 +2,7 @@
 import { JOURNAL_PREFIX } from "../../../shared/model/journal.ts";
 import type { WatchesAnswer } from "../../../shared/protocol/client-messages.ts";
 import { Watchers } from "../workloads/watchers.ts";
-import type { Message } from "../world/network.ts";
+import type { Message, Passing } from "../world/network.ts";
 import { Process } from "../world/process.ts";
 import {
   A,
@@ -62,6 +62,32 @@ function watchedAfter(cluster: ScriptedCluster, requests: readonly Message[]): s
 }
 
 export const WATCH_SCRIPTS: Scripts = {
+  // The only copy of a key is given up, and the voters take four seconds to accept that.
+  "W4-slow": {
+    copies: 1,
+    slots: 64,
+    run(cluster) {
+      const { world } = cluster;
+      const key = cluster.keyOn("C");
+      const watchers = watch(cluster);
+      cluster.put("lost", { key });
+      world.runFor(2_000);
+      world.crashNode(C);
+      world.runFor(4_000);
+      const isCommit = ({ message }: Passing): boolean => String(message["state"]).includes('"purged"');
+      const release = cluster.hold(isCommit);
+      const removed = cluster.send({ op: "removenode", node: "C", force: true });
+      cluster.runUntilSent(isCommit);
+      world.runFor(4_000);
+      release();
+      removed();
+      world.runFor(5_000);
+      return watchers.wrongAbout(key, null) === undefined ? "up to date" : "stale";
+    },
+    withRule: "up to date",
+    withoutRule: "stale",
+  },
+
   E7: {
     run: (cluster) =>
       watchedAfter(cluster, [

@@ -98,7 +98,9 @@ export class Connection {
 
   send(from: Process, message: object): void {
     if (this.#broken) return;
-    const [sender, receiver] = from === this.client.process ? [this.client, this.server] : [this.server, this.client];
+    // A coordinator can connect to itself, at the address of a vote that it no longer has.
+    const isRequest = this.client.process === this.server.process ? "op" in message : from === this.client.process;
+    const [sender, receiver] = isRequest ? [this.client, this.server] : [this.server, this.client];
     this.#network.transmit(this, sender, receiver, wireCopy(message) as Message);
   }
 

@@ -182,6 +182,8 @@ export class SimulatedNode {
   }
 
   #line(connection: Connection, message: Message): void {
+    // The leader has no mark of a removed node, so the manual asks for `--restored`.
+    if (message["op"] === "adopt" && this.disk.isCopy) return this.onStartEmpty();
     this.#connections.set(connection.id, connection);
     const line = guarded(connection, message, (event) => this.#handle(event));
     this.#handle({ type: "lines", peer: connection.id, lines: [line] });

@@ -49,7 +49,7 @@ test("a node that was removed does not take the place of another one with its na
     return answer;
   };
   const voters = {
-    local: { inspect: () => ({ status: "error" }) },
+    local: { inspect: () => ({ status: "error" }), isDisplaced: () => false },
     logs: { record: () => {} },
     knownAddresses: [],
     inspect: (address: string) => inspected(address, address === "new:1" ? "new" : "old"),

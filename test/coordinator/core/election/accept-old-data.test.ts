@@ -1,0 +1,62 @@
+// Random histories end with the loss of all disks, and the operator follows "Accept old data" in
+// docs/failures.md. That gives up confirmed writes, so the simulator's usual checks cannot judge it.
+// Here the cluster must serve again, and have every write from before the oldest copy.
+import { expect, test } from "vitest";
+import { A, B, C, FIRST, ScriptedCluster, SECOND } from "../../../simulation/scripts/script.ts";
+import { replaceC } from "../../../simulation/scripts/votes.ts";
+import { between, chance, pick } from "../../../simulation/world/random.ts";
+import type { SimulatedNode } from "../../../simulation/world/simulated-node.ts";
+import { LONG } from "../../../support/long.ts";
+import { SEED } from "../../../support/seed.ts";
+
+const SEEDS = Array.from({ length: LONG ? 60 : 3 }, (_, index) => SEED + index);
+
+test.each(SEEDS)("N11: a cluster goes back to old copies with --accept-old-data (seed %i)", (seed) => {
+  const members = 1 + (seed % 3);
+  const cluster = new ScriptedCluster(seed, new Set(), { members, slots: 4, readCache: true });
+  const { random } = cluster.world;
+  cluster.startStandby();
+  const oldest = Number(cluster.increment());
+  const copies = new Map<string, SimulatedNode["disk"]>();
+  for (const address of [A, B, C].slice(0, members)) {
+    work(cluster);
+    copies.set(address, cluster.node(address).disk.copy());
+  }
+  const newest = Number(cluster.get());
+  if (chance(random, 0.5)) replaceC(cluster);
+  work(cluster);
+
+  const { world } = cluster;
+  const stopsCoordinators = chance(random, 0.5);
+  for (const address of [A, B, C]) world.crashNode(address);
+  for (const [address, coordinator] of stopsCoordinators ? world.coordinators : []) {
+    world.crashCoordinator(address);
+    coordinator.voterFile = undefined;
+    world.startCoordinator(address);
+  }
+  world.epochs.clear(); // they are won again (W7)
+  for (const [address, copy] of copies) {
+    copy.apply({ type: "accept old data" });
+    cluster.node(address).disk = copy;
+    world.startNode(address);
+    world.runFor(between(random, 0, 2_000));
+  }
+  world.runFor(10_000);
+  const value = cluster.get();
+  expect(Number(value), String(value)).toBeGreaterThanOrEqual(oldest);
+  expect(Number(value)).toBeLessThanOrEqual(newest);
+  expect(Number(cluster.increment())).toBe(Number(value) + 1);
+});
+
+/** Some writes and elections. */
+function work(cluster: ScriptedCluster): void {
+  const { world } = cluster;
+  for (let steps = between(world.random, 0, 3); steps > 0; steps--) {
+    cluster.increment();
+    const restarted = pick(world.random, [FIRST, SECOND]);
+    world.crashCoordinator(restarted);
+    world.startCoordinator(restarted);
+    world.runUntil(() => world.leader !== undefined);
+    world.runFor(between(world.random, 100, 1_500));
+  }
+}
