@@ -1,10 +1,7 @@
 // High-water marks of the nodes' write-ahead logs (N11). A log position only grows, so a data
 // directory that is behind the position recorded by other processes is a stale copy.
 
-/**
- * The incarnation of a data directory, and the number of records in its log. For the vote of a
- * coordinator: its id, and how often its file was written.
- */
+/** The incarnation of a data directory, and the number of records in its log. */
 export type LogPosition = readonly [log: string, position: number];
 
 /** What `--accept-old-data` adds to a position: more records than a log ever gets. */
