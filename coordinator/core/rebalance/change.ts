@@ -127,10 +127,9 @@ function stateDuring(
   change: Exclude<OperationChange, { op: "addnode" | "setreplica" | "zones" }>,
   operations: readonly TopologyOperation[],
 ): Member["state"] {
-  if (change.op === "replace" && change.as === "replaced") return change.as;
   const isRemoval = ({ op, node }: { readonly op: string; readonly node?: string }): boolean =>
     op === "removenode" && node === change.node;
-  // Once its removal has begun, it drains: a node that is away or back would keep its slots.
+  // Once its removal has begun, it drains: a node that is away, replaced or back would keep its slots.
   const isLeaving = operations.some((other) => other.begun && isRemoval(other.change));
   return change.op === "removenode" || isLeaving ? "draining" : change.as;
 }

@@ -21,7 +21,7 @@ export function* targetPlacement(state: ClusterState): Work<(readonly NodeId[])[
   const nodes = { absent: idsOf("away", "replaced"), replaced: idsOf("replaced"), leaving: idsOf("draining") };
   const members = state.members.filter(({ id }) => !nodes.replaced.has(id) && !nodes.leaving.has(id));
   const placed = yield* place({ old, members, copies, seed });
-  // All nodes drain if one returns to its removal after that of the last other one has begun.
+  // In a state of 0.6.0, all nodes may be draining.
   if (nodes.absent.size === 0) return members.length > 0 ? placed : old;
   return yield* forAllSlots((slot) => adjustForAbsentMembers(old[slot] ?? [], placed[slot] ?? [], copies, nodes));
 }

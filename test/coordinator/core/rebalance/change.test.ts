@@ -51,3 +51,10 @@ test("a node whose removal has begun keeps no slots as one that is away (seed 19
   expect(stateOf([removal])).toBe("draining");
   expect(stateOf([{ ...removal, begun: false }])).toBe("away");
 });
+
+test("a node whose removal has begun keeps draining if a queued operation then replaces it", () => {
+  const operations = [{ id: "1", change: { op: "removenode", node: "A" }, begun: true }];
+  const state = { members: [{ id: "A", state: "draining" }], operations } as unknown as ClusterState;
+  const { members } = beginChange(state, "2", { op: "replace", node: state.members[0]!.id, as: "replaced" });
+  expect(members[0]?.state).toBe("draining");
+});
