@@ -159,8 +159,8 @@ export class Voter {
   }
 
   /**
-   * Refuses a request for another incarnation (N1). An old copy refuses, too: a vote is a record, and
-   * would bring it closer to its mark (N11).
+   * Refuses a request for another incarnation (N1). An old copy refuses, too: a vote is a record,
+   * and would bring it closer to its mark (N11).
    * @throws KvError WRONG_NODE
    */
   #checkMark(mark: LogPosition | undefined): void {

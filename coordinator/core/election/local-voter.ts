@@ -3,7 +3,7 @@
 // Every answer waits until the record is on disk. If it cannot be written, the vote is refused, and
 // the next request tries to write it again.
 //
-// An operator may copy the file with its directory. So a vote gets a new id unless the cluster state
+// An operator may copy the file with its directory. So a vote gets a new id unless the state
 // lists it at this coordinator's address (V8). The leader then replaces the old id, like any voter
 // that does not answer.
 

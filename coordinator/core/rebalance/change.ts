@@ -129,7 +129,7 @@ function stateDuring(
 ): Member["state"] {
   const isRemoval = ({ op, node }: { readonly op: string; readonly node?: string }): boolean =>
     op === "removenode" && node === change.node;
-  // Once its removal has begun, it drains: a node that is away, replaced or back would keep its slots.
+  // Once its removal has begun, it drains: a node that is absent or back would keep its slots.
   const isLeaving = operations.some((other) => other.begun && isRemoval(other.change));
   return change.op === "removenode" || isLeaving ? "draining" : change.as;
 }

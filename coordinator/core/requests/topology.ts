@@ -135,7 +135,7 @@ export class TopologyRequests {
       return yield* this.#request(requester, change);
     }
     const running = leader.state.operations.find(({ change: other }) => isSameNode(other, change));
-    // That operation never ends if the node has lost the disk with which it began.
+    // N1: that operation never ends if the node has lost the disk with which it began.
     const added = memberOf(leader.state, node)?.incarnation;
     const hasLostDisk = added !== undefined && added !== (request.incarnation ?? added);
     if (running && !hasLostDisk) {

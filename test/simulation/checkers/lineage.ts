@@ -1,4 +1,4 @@
-// Checks that the confirmed cluster states form one chain, so that no election forgets a change (C1).
+// Checks that the confirmed cluster states form one chain: no election forgets a change (C1).
 //
 // It sees every proposal on its way to a voter or to etcd. A change descends from the previous
 // ballot of its leader. The first state of an epoch descends from the one that its candidate has
@@ -26,7 +26,7 @@ export class Lineage {
   /** The confirmed one with the highest ballot. */
   #newest: Proposal | undefined;
 
-  /** The states from which the cluster can continue: the newest confirmed one, then later proposals. */
+  /** The states that an election may adopt: the newest confirmed one, then later proposals. */
   get candidates(): ClusterState[] {
     const newest = this.#newest;
     if (!newest) return [];

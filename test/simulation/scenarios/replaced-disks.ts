@@ -114,7 +114,7 @@ export class ReplacedDisks {
     });
   }
 
-  /** A node cannot be replaced while all intact ones are being removed, so the operator cancels that. */
+  /** No node can be replaced while all intact ones drain, so the operator cancels that. */
   #keepLastIntactNode(): void {
     const world = this.#world;
     const { leader } = world;
@@ -160,7 +160,7 @@ function canRecover(world: World, state: ClusterState): boolean {
   return hasMajority && state.slots.every(({ members }) => present(members) >= sealQuorum(members.length));
 }
 
-/** The log position that all other voters have recorded: those of today, and those that the copy knows. */
+/** The log position that all other voters have recorded, today's and the copy's. */
 function lowestMark({ lineage, nodes, coordinators }: World, { control: { identity, voter } }: Disk): number {
   const states = [...(lineage?.candidates ?? []), ...(voter?.state ? [decodeState(voter.state)] : [])];
   if (states.some(({ voters }) => voters.length <= 1)) return 0;

@@ -1,5 +1,5 @@
 // Random histories end with the loss of all disks, and the operator follows "Accept old data" in
-// docs/failures.md. That gives up confirmed writes, so the simulator's usual checks cannot judge it.
+// docs/failures.md. That gives up confirmed writes, so the simulator's checks cannot judge it.
 // Here the cluster must serve again, and have every write from before the oldest copy.
 import { expect, test } from "vitest";
 import { A, B, C, FIRST, ScriptedCluster, SECOND } from "../../../simulation/scripts/script.ts";
