@@ -230,10 +230,8 @@ export class Topology {
       because = progress.cancelled ? undefined : yield* this.#move(operation, progress);
       if (!this.#epoch.active()) return undefined;
       if (progress.cancelled) return yield* this.#finishCancelled(operation);
-      if (because === undefined) {
-        yield* this.#finish(operation);
-        return undefined;
-      }
+      because ??= yield* this.#finish(operation);
+      if (because === undefined || !this.#epoch.active()) return undefined;
     }
     progress.phase = "waiting";
     progress.waitingBecause = `waiting: ${because}`;
@@ -365,11 +363,14 @@ export class Topology {
     progress.keysTotal = progress.keysMoved + moves.reduce((sum, move) => sum + copies(move), 0);
   }
 
-  /** Every slot is in its place. Now the members and voters change. */
-  *#finish({ id, change }: TopologyOperation): Coroutine<void> {
+  /** Every slot is in its place. Now the members and voters change. Returns why that waits. */
+  *#finish({ id, change }: TopologyOperation): Coroutine<string | undefined> {
     const leaving = change.op === "removenode" ? change.node : undefined;
     yield* adjustVoters(this.#epoch, this.#host.voterConditions, leaving);
+    if (this.#epoch.state.voters.some((voter) => voter.id === leaving))
+      return `too few other voters answer to do without ${leaving}. Start the nodes that are down, or remove them`;
     yield* this.#epoch.propose((state) => finishChange(withoutOperation(state, id), change));
+    return undefined;
   }
 
   *#finishCancelled({ id, change }: TopologyOperation): Coroutine<KvError> {
