@@ -290,9 +290,10 @@ export class Router {
     const seed = this.#host.leader()?.state.seed;
     const protocol = negotiate(versions, CLIENT_VERSIONS);
     const knowsExpiry = protocol > 1; // as compact lines have it
+    const hello = this.#host.hello();
     this.#answer(client, id, {
       protocol,
-      ...this.#host.hello(),
+      ...hello,
       ...(knowsExpiry && FEATURE_FLAGS),
       ...(grant && { grant, sortsKeys: seed === undefined ? undefined : seed >= PARTITIONED_SEED_MIN }),
     });
@@ -300,6 +301,7 @@ export class Router {
     this.#staleConnections.connected(
       client,
       grant && clientId !== undefined ? idScope(grant.app) + clientId : clientId,
+      hello["latest"] === undefined && hello["epoch"] !== 0,
     );
     if (compact === true && knowsExpiry) this.#compact.enable(client);
   }

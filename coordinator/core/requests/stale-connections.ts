@@ -27,9 +27,13 @@ export class StaleConnectionCheck {
     this.#address = address;
   }
 
-  connected(client: ClientNumber, clientId: string | undefined): void {
+  /**
+   * @param hasForeignEpoch Whether the answer to its hello names the epoch of another leader. Its
+   * retries would claim that their first attempts went there (takeover.ts).
+   */
+  connected(client: ClientNumber, clientId: string | undefined, hasForeignEpoch: boolean): void {
     if (this.#connections.has(client)) return; // a second hello must not lift the fence
-    const connection: Connection = { clientId, state: "unused" };
+    const connection: Connection = { clientId, state: hasForeignEpoch ? "stale" : "unused" };
     this.#connections.set(client, connection);
     if (clientId === undefined) return;
     const siblings = this.#byClientId.get(clientId) ?? new Set();

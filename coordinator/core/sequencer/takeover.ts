@@ -33,8 +33,9 @@ export class Takeover {
 
   /** Call it for every write, before any refusal that a later write could escape. */
   arrived(request: Arrival): void {
-    const { operation, firstEpoch } = request;
-    if (firstEpoch === undefined || firstEpoch >= this.#epoch || !operation) return;
+    // Epoch 0: the client has connected before there was a leader, so it may have been this one.
+    const { operation, firstEpoch = 0 } = request;
+    if (firstEpoch === 0 || firstEpoch >= this.#epoch || !operation) return;
     const count = this.#arrivals.get(operation) ?? 0;
     if (count > 0 || this.#arrivals.size < ENTRIES_MAX) this.#arrivals.set(operation, count + 1);
   }

@@ -110,7 +110,10 @@ const ROWS: Table = {
     ["A1-standby", "yield* leader.standbys.sendState()", "undefined"],
     ["A1-wait", "yield* leadsAlone(leader)", "true"],
   ],
-  "coordinator/core/requests/stale-connections.ts": [["C14", 'sibling.state = "stale"', "undefined"]],
+  "coordinator/core/requests/stale-connections.ts": [
+    ["C8-standby", "state: <<hasForeignEpoch>>", "false"],
+    ["C14", 'sibling.state = "stale"', "undefined"],
+  ],
   "coordinator/core/requests/transit-time.ts": [["C15", "const difference =", "return 0;"]],
 
   // Reads and writes of single keys.
@@ -158,6 +161,7 @@ const ROWS: Table = {
   "coordinator/core/sequencer/takeover.ts": [
     ["C8-previous", "firstEpoch >= this.#epoch", "firstEpoch >= this.#epoch && request.previous !== true"],
     ["C8-refused", "firstEpoch >= this.#epoch", "firstEpoch >= this.#epoch && request.previous === true"],
+    ["C8-zero", "firstEpoch === 0", "request.firstEpoch === undefined"],
     ["C8-once", "count + 1", "1"],
   ],
   "coordinator/core/sequencer/turn.ts": [

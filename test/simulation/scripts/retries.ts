@@ -1,5 +1,8 @@
 // Scripted scenarios for retries, and for writes with an unknown outcome.
 import { sleep } from "../workloads/application.ts";
+import type { Message } from "../world/network.ts";
+import { Process } from "../world/process.ts";
+import { RpcConnection } from "../world/world.ts";
 import { CLIENT, withClient } from "./client-library.ts";
 import { C, FIRST, KEY, resultOf, type ScriptedCluster, type Scripts, SECOND, writes } from "./script.ts";
 
@@ -7,6 +10,19 @@ import { C, FIRST, KEY, resultOf, type ScriptedCluster, type Scripts, SECOND, wr
 function retryFields(cluster: ScriptedCluster): { readonly firstEpoch: number; readonly firstAfter: string } {
   const firstAfter = String(cluster.must({ op: "ping" })["latest"]);
   return { firstEpoch: Number.parseInt(firstAfter), firstAfter };
+}
+
+/** @returns a function that sends a request on a new connection, and waits for the response */
+function connectTo({ world }: ScriptedCluster, address: string): (request: Message) => Message {
+  const process = new Process(CLIENT, world.timers);
+  process.start();
+  const rpc = new RpcConnection(world.network, process, address);
+  return (request) => {
+    const answers: Message[] = [];
+    rpc.ask(request, (answer) => answers.push(answer));
+    world.runUntil(() => answers.length > 0);
+    return answers[0]!;
+  };
 }
 
 export const RETRY_SCRIPTS: Scripts = {
@@ -36,6 +52,38 @@ export const RETRY_SCRIPTS: Scripts = {
       cluster.must(first);
       cluster.put("other");
       return [resultOf(cluster.ask(retry)), cluster.get()];
+    },
+    withRule: ["TIMEOUT", "other"],
+    withoutRule: ["ok", "NOT_FOUND"],
+  },
+
+  // The same for a shell that has connected to the leader while that was a standby.
+  // Each "ok" is one application of the delete.
+  "C8-standby": {
+    run(cluster) {
+      cluster.startStandby();
+      const ask = connectTo(cluster, SECOND);
+      const firstEpoch = ask({ op: "hello", versions: [2, 2] })["epoch"];
+      cluster.world.crashCoordinator(FIRST);
+      cluster.world.runUntil(() => cluster.world.leader !== undefined);
+      const first = { op: "delete", key: KEY, previous: true, operation: "a:1" };
+      cluster.put("long".repeat(20), { ifAbsent: true });
+      const lost = resultOf(ask(first));
+      cluster.put("other");
+      return [lost, resultOf(cluster.ask({ ...first, firstEpoch }))];
+    },
+    withRule: ["NOT_LEADER", "ok"],
+    withoutRule: ["ok", "ok"],
+  },
+
+  // The same for a client that has connected before the cluster was created.
+  "C8-zero": {
+    run(cluster) {
+      cluster.put("long".repeat(20), { ifAbsent: true });
+      const first = { op: "delete", key: KEY, previous: true, operation: "a:1" };
+      cluster.must(first);
+      cluster.put("other");
+      return [resultOf(cluster.ask({ ...first, firstEpoch: 0, firstAfter: "0.0" })), cluster.get()];
     },
     withRule: ["TIMEOUT", "other"],
     withoutRule: ["ok", "NOT_FOUND"],
