@@ -48,6 +48,31 @@ test.each(SEEDS)("N11: a cluster goes back to old copies with --accept-old-data 
   expect(Number(cluster.increment())).toBe(Number(value) + 1);
 });
 
+test.each([1, 2, 3])("N11: %i nodes that go back to the same copies again need the option twice", (members) => {
+  const cluster = new ScriptedCluster(SEED, new Set(), { members, slots: 4, readCache: true });
+  const { world } = cluster;
+  cluster.put("copied");
+  const copies = [A, B, C].slice(0, members).map((address) => ({ address, disk: cluster.node(address).disk.copy() }));
+  const restartWithOption = (from: "copies" | "disks"): unknown => {
+    for (const { address } of copies) world.crashNode(address);
+    for (const { address, disk } of copies) {
+      if (from === "copies") cluster.node(address).disk = disk.copy();
+      cluster.node(address).disk.apply({ type: "accept old data" });
+      world.startNode(address);
+    }
+    world.runFor(10_000);
+    return cluster.get();
+  };
+  expect(restartWithOption("copies")).toBe("copied");
+  cluster.put("lost");
+  world.runFor(2_000);
+  const purged = world.leader?.core?.state?.purged;
+  expect(restartWithOption("copies")).toBe("NO_LEADER");
+  expect(restartWithOption("disks")).toBe("copied");
+  expect(world.leader?.core?.state?.purged, "watchers are reset (W7)").not.toEqual(purged);
+  cluster.put("new");
+});
+
 /** Some writes and elections. */
 function work(cluster: ScriptedCluster): void {
   const { world } = cluster;
