@@ -236,8 +236,10 @@ function* discover(candidate: VoterCandidate, known: Discovery): Coroutine<Set<s
     asked.add(address);
     const answer = candidate.voters.inspect(address);
     answer.whenDone((found) => {
+      // V8: a coordinator gives up a vote that is listed under another of its names.
+      const advertised = typeof found["address"] === "string" ? found["address"] : address;
       // The old address of a coordinator may still lead to itself.
-      if (open && found["address"] !== candidate.address) learnFrom(candidate, known, found, address, answered);
+      if (open && advertised !== candidate.address) learnFrom(candidate, known, found, advertised, answered);
     });
     return answer;
   };
