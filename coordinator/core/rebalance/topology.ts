@@ -189,6 +189,7 @@ export class Topology {
   *#runAll(): Coroutine<void> {
     const tried = new Set<string>();
     let retryMs = RETRY_MS_MIN;
+    yield* this.#takeThirdVote();
     for (;;) {
       const { operations } = this.#epoch.state;
       if (operations.length === 0 || !this.#epoch.active()) return;
@@ -214,6 +215,18 @@ export class Topology {
       this.#current = undefined;
       if (error !== "waiting" || progress.slotsMoved > slotsMoved) retryMs = RETRY_MS_MIN;
     }
+  }
+
+  /**
+   * The vote of an earlier leader may be gone, or given up (V8). Then neither of two nodes may fail
+   * until it is replaced, so that comes before the operations, which can take hours.
+   */
+  *#takeThirdVote(): Coroutine<void> {
+    const { voterConditions } = this.#host;
+    const isInherited = this.#epoch.state.voters.some(
+      ({ id, kind }) => kind === "coordinator" && id !== voterConditions(undefined).localVoter?.id,
+    );
+    if (isInherited) yield* adjustVoters(this.#epoch, voterConditions);
   }
 
   /** Does what is possible now. */
