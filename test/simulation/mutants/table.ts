@@ -306,6 +306,14 @@ const ROWS: Table = {
 
   // Moving slots.
   "coordinator/core/rebalance/migrate.ts": [["W4-slow", "epoch.doubts.versions.began()", "undefined"]],
+  "coordinator/core/rebalance/topology.ts": [
+    ["V8-replace", "if (<<isInherited>>)", "false"],
+    [
+      "M7-voters",
+      "if (this.#epoch.state.voters.some(",
+      "while (this.#epoch.state.voters.some((voter) => voter.id === leaving)) yield* wait(sleep(this.#epoch.timers, 2000));",
+    ],
+  ],
   "coordinator/core/rebalance/ready.ts": [
     ["M7", "for (const move of moves)", "return { ready: moves, silent, lost: lostSlots(lost) };"],
   ],
@@ -339,6 +347,7 @@ const ROWS: Table = {
   ],
   "coordinator/core/election/campaign.ts": [
     ["N11-only-voter", "known.epoch === 0", "false"],
+    ["V8-alias", "found, <<advertised>>, answered", "address"],
     ["C1-adopt", 'keepNewest(known, answer["ballot"]', "continue;"],
     [
       "C1-again",

@@ -2,7 +2,7 @@
 // Each slot has one copy.
 import { type BeginReading, QuorumReader } from "../workloads/quorum-readers.ts";
 import type { Passing } from "../world/network.ts";
-import { B, FIRST, type ScriptedCluster, type Scripts, sentBy, step } from "./script.ts";
+import { B, C, FIRST, type ScriptedCluster, type Scripts, sentBy, step } from "./script.ts";
 
 /** Adds B, and writes "old" to a key that stays on A. @returns the key */
 function putOnA(cluster: ScriptedCluster): string {
@@ -39,6 +39,25 @@ const REMOVE_A = { op: "removenode", node: "A" };
 const isAccept = ({ message }: Passing): boolean => message["op"] === "accept";
 
 export const MOVE_SCRIPTS: Scripts = {
+  // B dies when it has all slots of A, so A cannot give up its vote. Then C is added.
+  "M7-voters": {
+    members: 2,
+    copies: 1,
+    run(cluster) {
+      const { world } = cluster;
+      cluster.send(REMOVE_A);
+      cluster.drop(step("install"));
+      cluster.runUntilSent(step("install"));
+      world.crashNode(B);
+      world.runFor(5_000);
+      cluster.send({ op: "addnode", node: "C", address: C });
+      world.runFor(5_000);
+      return world.leader?.core?.state?.members.some(({ id }) => id === "C") ? "begins" : "queued";
+    },
+    withRule: "begins",
+    withoutRule: "queued",
+  },
+
   // A put arrives between the reconciliation and the commit, and its copy for B is lost.
   M2: {
     members: 1,

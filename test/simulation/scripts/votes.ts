@@ -123,6 +123,58 @@ export const VOTE_SCRIPTS: Scripts = {
     withRule: "own id",
     withoutRule: "shared id",
   },
+
+  // The standby knows the leader by another name, as from `--join`, and takes over while B is down.
+  "V8-alias": {
+    members: 2,
+    run(cluster) {
+      const { world } = cluster;
+      const alias = "localhost:7400";
+      world.network.alias(alias, FIRST);
+      cluster.startStandby();
+      world.runFor(1_000);
+      const standby = world.coordinators.get(SECOND)!;
+      const file = standby.clusterFile!;
+      world.crashCoordinator(SECOND);
+      standby.clusterFile = { ...file, addresses: [...file.addresses, alias] };
+      cluster.startStandby();
+      world.crashNode(B);
+      world.runFor(12_000);
+      cluster.delay(50, ({ to, message }) => message["op"] === "inspect" && to === A);
+      let inspections = 0; // the alias is asked second, and answers last
+      cluster.delay(20, ({ to, message }) => message["op"] === "inspect" && to === FIRST && ++inspections === 2);
+      standby.diskFull = true; // its own vote joins late
+      cluster.must({ op: "stepdown" });
+      world.runFor(3_000);
+      standby.diskFull = false;
+      world.runFor(5_000);
+      return cluster.increment() === "NO_LEADER" ? "no majority" : "serves";
+    },
+    withRule: "serves",
+    withoutRule: "no majority",
+  },
+
+  // The coordinator moves while C is being added, and B dies before C has its data.
+  "V8-replace": {
+    members: 2,
+    run(cluster) {
+      const { world } = cluster;
+      cluster.put("value");
+      const endDelay = cluster.delay(800, (passing) => step("incoming")(passing) || step("copied")(passing));
+      cluster.send({ op: "addnode", node: "C", address: C });
+      cluster.runUntilSent(step("incoming"));
+      world.crashCoordinator(FIRST);
+      startCopy(cluster, 0);
+      cluster.runUntilSent(step("incoming"));
+      world.runFor(1_200);
+      world.crashNode(B);
+      endDelay();
+      world.runFor(30_000);
+      return cluster.get();
+    },
+    withRule: "value",
+    withoutRule: "NO_LEADER",
+  },
 };
 
 function prepareFor(...addresses: readonly string[]): (passing: Passing) => boolean {
@@ -165,12 +217,12 @@ function fateOfChange({ world }: ScriptedCluster): string {
 }
 
 /** Starts a coordinator at `SECOND` with the files of `FIRST`. */
-export function startCopy({ world }: ScriptedCluster): void {
+export function startCopy({ world }: ScriptedCluster, runMs = 3_000): void {
   world.startCoordinator(SECOND);
   world.crashCoordinator(SECOND);
   world.coordinators.get(SECOND)!.voterFile = world.coordinators.get(FIRST)!.voterFile;
   world.startCoordinator(SECOND);
-  world.runFor(3_000);
+  world.runFor(runMs);
 }
 
 /** The leader and A confirm a write alone. Then only the other coordinator and B run. */

@@ -154,6 +154,11 @@ export class Network {
     this.#ports.set(process.name, { process, side });
   }
 
+  /** Gives a process a second address, such as a DNS name. */
+  alias(alias: string, address: string): void {
+    this.#ports.set(alias, this.#ports.get(address)!);
+  }
+
   /** Connects, and then calls `side.up` or `side.down`. */
   connect(from: Process, address: string, side: Side): void {
     const outbound = this.#stream(`link ${from.name}>${address}`);
