@@ -193,6 +193,8 @@ export class CatchUp {
     // Before the reads, so that no value is kept here for a slow client.
     this.#dismissSlow(new Set(group.flatMap((listed) => this.#prefixesFor(listed))));
     const needed = group.filter((listed) => this.#prefixesFor(listed).length > 0);
+    // A read cannot miss a write that was settled before it began, unless that is lost.
+    const lostUpTo = lowest(leader.state.purged ?? ZERO, leader.epoch.settledUpTo());
     const readEnded = lines.readBegan();
     const outcomes = yield* wait(all(needed.map((listed) => read(leader, listed, this.#timeoutMs))));
     const failedSlots = new Set<number>();
@@ -203,7 +205,7 @@ export class CatchUp {
       else if (this.#since || this.#range.changedSince || outcome.value !== null)
         for (const prefix of this.#prefixesFor(listed)) addTo(states, prefix, { ...outcome, key: listed.key });
     });
-    for (const [prefix, own] of states) sendTo(this.#index.get(prefix) ?? [], lines.of(own));
+    for (const [prefix, own] of states) sendTo(this.#index.get(prefix) ?? [], lines.of(own, lostUpTo));
     readEnded();
     permits.release(weight);
     return [...failedSlots];

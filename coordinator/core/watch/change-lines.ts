@@ -3,7 +3,7 @@
 // It remembers the versions recently sent, so that no watcher sees a key go backwards: a catch-up
 // read can finish after a newer write was published (W3).
 import { BATCH_LINE_BYTES } from "../../../shared/limits.ts";
-import { compare, format, valueWeight, type Version } from "../../../shared/model/record.ts";
+import { compare, format, valueWeight, type Version, ZERO } from "../../../shared/model/record.ts";
 import type { WatchedChange } from "../../../shared/protocol/client-messages.ts";
 import { lifetimeOf } from "../sequencer/apply-update.ts";
 import type { Epoch } from "../epoch.ts";
@@ -32,13 +32,16 @@ export class ChangeLines {
     this.#epoch = epoch;
   }
 
-  /** Skips states that are older than one already sent. */
-  of(states: Iterable<KeyState>): ChangesLine[] {
+  /**
+   * Skips states that are older than one already sent.
+   * @param lostUpTo Sent versions up to this one do not count, as their copies may be given up (W4).
+   */
+  of(states: Iterable<KeyState>, lostUpTo: Version = ZERO): ChangesLine[] {
     const time = this.#epoch.time();
     const lines: ChangesLine[] = [];
     let bytes = Infinity;
     for (const { key, value, origin, expiresAt } of states) {
-      if (!this.#admit(key, origin)) continue; // W3
+      if (!this.#admit(key, origin, lostUpTo)) continue; // W3
       const weight = key.length + valueWeight(value);
       if (bytes + weight > BATCH_LINE_BYTES) {
         lines.push({ changes: [] });
@@ -70,9 +73,9 @@ export class ChangeLines {
   }
 
   /** False if a newer version of the key was sent. Otherwise records this one. */
-  #admit(key: string, version: Version): boolean {
+  #admit(key: string, version: Version, lostUpTo: Version): boolean {
     const known = this.#young.get(key) ?? this.#old.get(key);
-    if (known && compare(known, version) > 0) return false;
+    if (known && compare(known, version) > 0 && compare(known, lostUpTo) > 0) return false;
     this.#young.set(key, version);
     return true;
   }

@@ -325,7 +325,10 @@ const ROWS: Table = {
 
   // Watches.
   "coordinator/core/watch/catch-up.ts": [["W3-tombstone", "tombstone && <<isAgreed>>", "true"]],
-  "coordinator/core/watch/change-lines.ts": [["W3", "this.#admit(key, origin)", "this.#admit(key, origin) || true"]],
+  "coordinator/core/watch/change-lines.ts": [
+    ["W3", "this.#admit(key, origin, lostUpTo)", "this.#admit(key, origin, lostUpTo) || true"],
+    ["W4-older", "compare(known, lostUpTo) > 0", "true"],
+  ],
   "coordinator/core/watch/siblings.ts": [["W11", "other.startsWith(stem)", "true"]],
   "coordinator/core/watch/watches.ts": [
     ["W3-now", "this.leader.hasRecovered", "true"],

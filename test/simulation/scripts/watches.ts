@@ -1,9 +1,11 @@
 // Scripted scenarios for watches (W), and for what they see of expiry (E7).
 import { JOURNAL_PREFIX } from "../../../shared/model/journal.ts";
 import type { WatchesAnswer } from "../../../shared/protocol/client-messages.ts";
+import { sleep } from "../workloads/application.ts";
 import { Watchers } from "../workloads/watchers.ts";
 import type { Message, Passing } from "../world/network.ts";
 import { Process } from "../world/process.ts";
+import { withClient } from "./client-library.ts";
 import {
   A,
   B,
@@ -86,6 +88,33 @@ export const WATCH_SCRIPTS: Scripts = {
     },
     withRule: "up to date",
     withoutRule: "stale",
+  },
+
+  // Both copies of the latest write are given up. The third replica has the value before.
+  "W4-older": {
+    run(cluster) {
+      const { world } = cluster;
+      const added = { D: "127.0.0.1:5004", E: "127.0.0.1:5005" };
+      const addresses: Readonly<Record<string, string>> = { A, B, C, ...added };
+      for (const [node, address] of Object.entries(added)) {
+        world.addNode(address);
+        cluster.must({ op: "addnode", node, address });
+      }
+      world.runFor(2_000);
+      const [kept, ...lost] = world.leader!.core!.state!.slots[cluster.slotOf(KEY)]!.members;
+      return withClient(cluster, async (kv) => {
+        using live = await kv.live({ prefix: KEY });
+        cluster.drop(writes({ to: [addresses[kept!]!], value: "new" }));
+        await kv.put(KEY, "new");
+        for (const node of lost) world.crashNode(addresses[node]!);
+        await sleep(1_500);
+        for (const node of lost) cluster.send({ op: "removenode", node, force: true });
+        await sleep(15_000);
+        return [(await kv.get(KEY))?.text(), live.get(KEY)?.text() ?? "absent"];
+      });
+    },
+    withRule: ["old", "old"],
+    withoutRule: ["old", "absent"],
   },
 
   E7: {
