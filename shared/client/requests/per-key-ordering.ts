@@ -12,21 +12,28 @@
 import { GenerationalMap } from "../../generational-map.ts";
 import type { AtomicRequest } from "../../protocol/atomic.ts";
 
+/** Whether a key is the only one of its operation, or else what its transaction does with it. */
+type KeyRole = "alone" | "changed" | "checked";
+
 export class KeyOrder {
   /** The last place in the queue of each key. A key without running operations has no entry. */
   readonly #last = new GenerationalMap<string, KeyPlace>();
 
   /** Queues an operation behind the earlier ones on its key. The caller must `leave` the place. */
-  enter(key: string, writes: boolean, isJoint = false): Place {
-    const place = new KeyPlace(this.#last, key, writes, isJoint);
+  enter(key: string, writes: boolean, role: KeyRole = "alone"): Place {
+    const place = new KeyPlace(this.#last, key, writes, role);
     this.#last.set(key, place);
     return place;
   }
 
   /** The same for a transaction. If it changes anything, it counts as a write of all its keys. */
   enterAll({ checks, changes }: AtomicRequest, prefix = ""): Place {
-    const keys = new Set([...checks, ...changes].map(({ key }) => prefix + key));
-    return new JointPlace([...keys].map((key) => this.enter(key, changes.length > 0, keys.size > 1)));
+    const roles = new Map<string, KeyRole>();
+    for (const { key } of checks) roles.set(key, "checked");
+    for (const { key } of changes) roles.set(key, "changed");
+    return new JointPlace(
+      [...roles].map(([key, role]) => this.enter(prefix + key, changes.length > 0, roles.size > 1 ? role : "alone")),
+    );
   }
 
   /** Whether the key has running operations. */
@@ -109,8 +116,7 @@ class JointPlace implements Place {
 /** An operation's node in the doubly linked queue of its key. */
 class KeyPlace implements Place {
   readonly writes: boolean;
-  /** Whether its operation has other keys as well. */
-  readonly #isJoint: boolean;
+  readonly role: KeyRole;
   /** Increases along the queue. */
   readonly number: number;
   earlier: KeyPlace | null;
@@ -125,8 +131,8 @@ class KeyPlace implements Place {
   #onChange: (() => void) | null = null;
 
   /** Use `KeyOrder.enter`. */
-  constructor(lastOfKey: GenerationalMap<string, KeyPlace>, key: string, writes: boolean, isJoint: boolean) {
-    this.#isJoint = isJoint;
+  constructor(lastOfKey: GenerationalMap<string, KeyPlace>, key: string, writes: boolean, role: KeyRole) {
+    this.role = role;
     this.#lastOfKey = lastOfKey;
     this.#key = key;
     this.writes = writes;
@@ -148,7 +154,12 @@ class KeyPlace implements Place {
    * a key that has not been written since (T10), and would then apply it after the later write.
    */
   get yieldsToLostWrites(): boolean {
-    return this.#lastEnd === "refused" || (this.#lastEnd === "lost" && (!this.writes || this.#isJoint));
+    return this.#lastEnd === "refused" || (this.#lastEnd === "lost" && (!this.writes || this.role !== "alone"));
+  }
+
+  /** A later transaction that only checks the key leaves nothing there for the leader to find. */
+  get yieldsToLostChecks(): boolean {
+    return this.#lastEnd === "lost";
   }
 
   get waits(): boolean {
@@ -229,8 +240,8 @@ class OrderingQueue {
   #isInOrder = true;
   /** If so, the last one in flight. */
   #lastInFlight: KeyPlace | null = null;
-  /** The numbers of the latest operations that have taken effect, and of the latest lost write. */
-  readonly #latest = { write: -1, read: -1, lostWrite: -1 };
+  /** The numbers of the latest operations that have taken effect, and of the latest lost ones. */
+  readonly #latest = { write: -1, read: -1, lostWrite: -1, lostCheck: -1 };
 
   constructor(first: KeyPlace) {
     this.#first = first;
@@ -257,8 +268,9 @@ class OrderingQueue {
     return this.#isInOrder && earlier === last && (last === null || last.connection === connection);
   }
 
-  hasOvertaken({ number, writes, yieldsToLostWrites }: KeyPlace): boolean {
-    const { write, read, lostWrite } = this.#latest;
+  hasOvertaken({ number, writes, yieldsToLostWrites, yieldsToLostChecks }: KeyPlace): boolean {
+    const { write, read, lostWrite, lostCheck } = this.#latest;
+    if (yieldsToLostChecks && number < lostCheck) return true;
     return number < write || (writes && number < read) || (yieldsToLostWrites && number < lostWrite);
   }
 
@@ -267,7 +279,8 @@ class OrderingQueue {
     this.#latest[kind] = Math.max(this.#latest[kind], number);
   }
 
-  lost({ number }: KeyPlace): void {
+  lost({ number, role }: KeyPlace): void {
+    if (role === "checked") this.#latest.lostCheck = Math.max(this.#latest.lostCheck, number);
     this.#latest.lostWrite = Math.max(this.#latest.lostWrite, number);
   }
 

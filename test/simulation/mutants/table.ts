@@ -405,7 +405,10 @@ const ROWS: Table = {
   "shared/client/connection/relay-link.ts": [["P4-port", "this.#session.abandon(reason)", "undefined"]],
 
   // The client library.
-  "shared/client/requests/per-key-ordering.ts": [["C3-retry", "this.queue?.hasOvertaken(this)", "false"]],
+  "shared/client/requests/per-key-ordering.ts": [
+    ["C3-checked", "number < lostCheck", "false"],
+    ["C3-retry", "this.queue?.hasOvertaken(this)", "false"],
+  ],
   "shared/client/watches/change-feed.ts": [["W2-start", "start !== undefined", "false"]],
   "shared/client/connection/latest-version.ts": [["C8-recent", "ageMs < PING_AFTER_MS", "true"]],
   "shared/client/lock.ts": [

@@ -61,6 +61,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("C3-batch", "hasty", "the writes of a batch share one version", 0.7),
   bug("C3-order", "hasty", "a write overtakes a read of its own connection"),
   bug("C3-deposed", "pipelining", "a deposed leader redirects a read, although it has sent a later write"),
+  bug("C3-checked", "pipelining", "a put is repeated after a later transaction has checked its key"),
   bug("C3-retry", "pipelining", "a client repeats an operation that a later one may have overtaken"),
   bug("C4-retry", "retrying", "a retry confirms level all although only a quorum has its first attempt"),
   bug("C5", "doubtful", "an update ignores an earlier write that is in doubt", 0.17),

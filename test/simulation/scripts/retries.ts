@@ -106,6 +106,30 @@ export const RETRY_SCRIPTS: Scripts = {
     withoutRule: "absent",
   },
 
+  // A put at level `all` is refused while C is down. The transaction behind it finds the key absent,
+  // and commits. Both answers are lost.
+  "C3-checked": {
+    run(cluster) {
+      cluster.node(C).crash();
+      cluster.world.runFor(2_000);
+      return withClient(cluster, async (kv) => {
+        const deliverAgain = cluster.drop(({ from, to }) => from === FIRST && to === CLIENT);
+        const ended = Promise.allSettled([
+          kv.put("k", "new", { consistency: "all" }),
+          kv.atomic().check("k", null).put("other", "new").commit(),
+        ]);
+        await sleep(50);
+        cluster.node(C).start();
+        await sleep(1_500);
+        for (const connection of cluster.world.network.connectionsOf(CLIENT)) connection.break();
+        deliverAgain();
+        return (await ended).map(({ status }) => status);
+      });
+    },
+    withRule: ["rejected", "fulfilled"],
+    withoutRule: ["fulfilled", "fulfilled"],
+  },
+
   // A commit and a put are lost with their leader. The next one refuses the commit as OVERLOADED,
   // before the sequencer sees it, and applies the put. These answers are lost, too.
   "C8-once": {
