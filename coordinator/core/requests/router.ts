@@ -301,7 +301,7 @@ export class Router {
     this.#staleConnections.connected(
       client,
       grant && clientId !== undefined ? idScope(grant.app) + clientId : clientId,
-      hello["latest"] === undefined && hello["epoch"] !== 0,
+      hello["latest"] === undefined && hello["role"] !== "new",
     );
     if (compact === true && knowsExpiry) this.#compact.enable(client);
   }

@@ -28,8 +28,9 @@ export class StaleConnectionCheck {
   }
 
   /**
-   * @param hasForeignEpoch Whether the answer to its hello names the epoch of another leader. Its
-   * retries would claim that their first attempts went there (takeover.ts).
+   * @param hasForeignEpoch Whether its client may take another leader's epoch for ours, from the
+   * answer to its hello or from an old value. Its retries would claim that their first attempts went
+   * there (takeover.ts).
    */
   connected(client: ClientNumber, clientId: string | undefined, hasForeignEpoch: boolean): void {
     if (this.#connections.has(client)) return; // a second hello must not lift the fence

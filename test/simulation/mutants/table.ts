@@ -86,6 +86,7 @@ const ROWS: Table = {
     ["C8-retired", "latest: <<this.#leader>> &&", "leading"],
   ],
   "coordinator/core/requests/router.ts": [
+    ["C8-candidate", 'hello["role"] !== "new"', 'hello["epoch"] !== 0'],
     [
       "C8-retired",
       "const latest = <<this.#host.leader()?.epoch.latest>>",

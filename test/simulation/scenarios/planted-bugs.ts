@@ -78,6 +78,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("C8-previous", "retrying", "a write is applied twice because its answer was too long to remember"),
   bug("C8-refused", "retrying", "the retry of a refused write undoes a later write of its client"),
   bug("C8-standby", "retrying", "a write is applied twice because its client has connected to a standby"),
+  bug("C8-candidate", "retrying", "a write is applied twice because its client took the epoch of an old value"),
   bug("C8-zero", "retrying", "a write is applied twice because its client knew no epoch"),
   bug("C8-once", "retrying", "the second retry at a new leader undoes a later write of its client"),
   bug("C9", "orphaned", "repair copies a version that only one replica holds"),

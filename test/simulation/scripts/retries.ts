@@ -76,6 +76,32 @@ export const RETRY_SCRIPTS: Scripts = {
     withoutRule: ["ok", "ok"],
   },
 
+  // The same for a shell that has connected to a candidate, which names no epoch. It takes one from
+  // the answer to an increment that changes nothing.
+  "C8-candidate": {
+    run(cluster) {
+      const { world } = cluster;
+      cluster.put("long".repeat(20));
+      cluster.put("5", { key: "counter" });
+      world.crashCoordinator(FIRST);
+      const deliverAgain = cluster.drop(({ from, to }) => from === SECOND && to !== CLIENT);
+      world.startCoordinator(SECOND);
+      const ask = connectTo(cluster, SECOND);
+      ask({ op: "hello", versions: [2, 2] });
+      deliverAgain();
+      world.runUntil(() => world.leader !== undefined);
+      const { version, code } = ask({ op: "increment", key: "counter", max: "5" });
+      if (typeof version !== "string") return code;
+      const first = { op: "delete", key: KEY, previous: true, operation: "a:1" };
+      ask(first);
+      cluster.put("other");
+      cluster.ask({ ...first, firstEpoch: Number.parseInt(version), firstAfter: version });
+      return cluster.get();
+    },
+    withRule: "NOT_LEADER",
+    withoutRule: "NOT_FOUND",
+  },
+
   // The same for a client that has connected before the cluster was created.
   "C8-zero": {
     run(cluster) {
