@@ -130,8 +130,6 @@ class Run {
     this.#scenario = (options.scenario ?? anyScenario)(streamsOf(seed)("scenario"));
     simulateSlots(this.#scenario.slots);
     simulateParts(this.#scenario.partKeys);
-    const thresholds = { ...drawThresholds(streamsOf(seed)), ...this.#scenario.thresholds };
-    simulateThresholds(thresholds);
     const { collectAfterMs, awayAfterMs, replaceAfterMs, readCache, clients, alone, servedMin = 0 } = this.#scenario;
     const collects = collectAfterMs !== undefined;
     const maintenance = {
@@ -140,7 +138,10 @@ class Run {
       ...(replaceAfterMs !== undefined && { replaceAfterMs }),
     };
     const timeouts = streamsOf(seed)("election timeouts");
-    // The share of operations that must be served holds for failovers of the default length.
+    // The share of operations that must be served holds for the real bounds, and for failovers of
+    // the default length.
+    const thresholds = { ...(servedMin === 0 && drawThresholds(streamsOf(seed))), ...this.#scenario.thresholds };
+    simulateThresholds(thresholds);
     const timeoutsMs = servedMin > 0 ? [1_000] : (pick(timeouts, ELECTION_TIMEOUTS_MS) ?? []);
     this.#world = new World(seed, {
       ...options,

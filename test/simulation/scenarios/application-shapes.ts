@@ -2,7 +2,7 @@
 import type { ApplicationPlan } from "../workloads/applications.ts";
 import { COUNTER } from "../workloads/operations.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
-import { type Fault, quiet, REAL_ADMISSION, type Scenario, SERVED_MIN } from "./scenario.ts";
+import { type Fault, quiet, type Scenario, SERVED_MIN } from "./scenario.ts";
 
 /** The base of these shapes. Other clients are nearly idle. */
 function only(random: Random, keys: number, applications: ApplicationPlan): Scenario {
@@ -134,7 +134,6 @@ function secluded(random: Random): Scenario {
     faults: ["seclude leader"],
     faultEveryMs: 1_000,
     servedMin: SERVED_MIN,
-    thresholds: REAL_ADMISSION,
   };
 }
 

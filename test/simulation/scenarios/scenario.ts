@@ -5,7 +5,6 @@
 // rarely reaches (swarm testing).
 import type { ApplicationPlan } from "../workloads/applications.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
-import { IN_FLIGHT_BYTES_MAX, IN_FLIGHT_MAX, QUEUED_MAX } from "../../../shared/limits.ts";
 import type { TopologyChange } from "../../../shared/protocol/client-messages.ts";
 import type { ClientPlan } from "../workloads/clients.ts";
 import { COUNTER } from "../workloads/operations.ts";
@@ -280,9 +279,3 @@ export function quiet(random: Random, keys: number): Scenario {
 
 /** If the cluster can serve them, clients get an answer to this share of operations. */
 export const SERVED_MIN = 0.8;
-/** For runs that check this share: a leader with lower limits rightly refuses most of their load. */
-export const REAL_ADMISSION: Constants = {
-  "shared/limits.ts IN_FLIGHT_MAX": IN_FLIGHT_MAX,
-  "shared/limits.ts IN_FLIGHT_BYTES_MAX": IN_FLIGHT_BYTES_MAX,
-  "shared/limits.ts QUEUED_MAX": QUEUED_MAX,
-};

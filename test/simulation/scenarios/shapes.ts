@@ -10,7 +10,7 @@ import { electing } from "./election-shape.ts";
 import type { ClientPlan } from "../workloads/clients.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
 import { COUNTER } from "../workloads/operations.ts";
-import { anyScenario, type Fault, quiet, REAL_ADMISSION, type Scenario, SERVED_MIN, withBursts } from "./scenario.ts";
+import { anyScenario, type Fault, quiet, type Scenario, SERVED_MIN, withBursts } from "./scenario.ts";
 
 export type Shape = keyof typeof SHAPES;
 
@@ -399,7 +399,6 @@ function narrow(random: Random): Scenario {
       slowBytesPerMs: pick(random, [100, 1_000, 5_000]),
     },
     servedMin: healthy ? SERVED_MIN : 0,
-    thresholds: healthy ? REAL_ADMISSION : {},
   };
 }
 
