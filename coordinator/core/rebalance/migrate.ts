@@ -118,8 +118,13 @@ function* cutOver(
   part: Migration,
 ): Coroutine<{ readonly holdMs: number; readonly installed: Future<void> } | undefined> {
   const { epoch, changes } = part;
-  const heldSince = yield* sealAndReconcile(part);
-  if (!(yield* commit(part))) return undefined;
+  let heldSince: number;
+  try {
+    heldSince = yield* sealAndReconcile(part);
+    if (!(yield* commit(part))) return undefined;
+  } finally {
+    epoch.doubts.rewrites -= part.rewrites.length;
+  }
   const installed = run(install(part));
   // The install requests are on their way. Later requests to the same node arrive after them, so
   // operations may resume before the nodes have answered.

@@ -12,6 +12,11 @@ import { SettledVersions, type WriteGroup } from "./settled-versions.ts";
 /** The writes in doubt of all slots together. */
 export class InDoubtTotals {
   readonly versions = new SettledVersions();
+  /**
+   * Values that a running cutover has written again (M3). Its commit settles them, so they do not
+   * count towards the limit: a new epoch would only begin the same cutover again.
+   */
+  rewrites = 0;
   #count = 0;
   #bytes = 0;
 
@@ -20,7 +25,7 @@ export class InDoubtTotals {
   }
 
   get isOverLimit(): boolean {
-    return this.#count > IN_DOUBT_MAX || this.#bytes > IN_DOUBT_BYTES_MAX;
+    return this.#count - this.rewrites > IN_DOUBT_MAX || this.#bytes > IN_DOUBT_BYTES_MAX;
   }
 
   add(write: WriteOp): void {

@@ -135,6 +135,7 @@ const ROWS: Table = {
       "if (found.expiresAt !== 0 && found.expiresAt <= epoch.time()) return undefined;",
     ],
   ],
+  "coordinator/core/sequencer/in-doubt.ts": [["M3-limit", "this.rewrites", "0"]],
   "coordinator/core/sequencer/key-state.ts": [
     ["C3-batch", "this.#epoch.nextVersion()", "this.version ?? this.#epoch.nextVersion()"],
     ["C7-origin", "return <<originOf(this.#found)>>", "this.#found.version"],

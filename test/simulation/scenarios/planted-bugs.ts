@@ -117,6 +117,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("E6-moved", "sweeping", "an expired key is deleted although a move has brought a newer value"),
   bug("M2", "any", "operations continue while a slot is being sealed"),
   bug("M3", "lagging", "a slot moves without being reconciled"),
+  bug("M3-limit", "hasty", "a move that writes many keys again begins one new epoch after the other"),
   bug("M7", "decimated", "slots without a majority hold up all others", 0.15),
   bug("M7-voters", "electing", "a removal that waits for voters holds up all other operations"),
   bug("M8", "zoned", "the copies of a slot share a zone although there are others", 0.64),

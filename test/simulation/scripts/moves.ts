@@ -1,8 +1,8 @@
 // Scripted scenarios for moving slots (M), and for clients that read from the nodes meanwhile (Q2).
-// Each slot has one copy.
+// Most have one copy of each slot.
 import { type BeginReading, QuorumReader } from "../workloads/quorum-readers.ts";
 import type { Passing } from "../world/network.ts";
-import { B, C, FIRST, type ScriptedCluster, type Scripts, sentBy, step } from "./script.ts";
+import { B, C, FIRST, type ScriptedCluster, type Scripts, sentBy, step, writes } from "./script.ts";
 
 /** Adds B, and writes "old" to a key that stays on A. @returns the key */
 function putOnA(cluster: ScriptedCluster): string {
@@ -39,6 +39,22 @@ const REMOVE_A = { op: "removenode", node: "A" };
 const isAccept = ({ message }: Passing): boolean => message["op"] === "accept";
 
 export const MOVE_SCRIPTS: Scripts = {
+  // B has missed more keys than may be in doubt, and is removed.
+  "M3-limit": {
+    slots: 1,
+    thresholds: { "shared/limits.ts IN_DOUBT_MAX": 4 },
+    run(cluster) {
+      const { world } = cluster;
+      cluster.drop(writes({ to: [B] }));
+      for (let index = 0; index < 10; index++) cluster.put("1", { key: `key ${index}` });
+      cluster.send({ op: "removenode", node: "B" });
+      world.runFor(1_000);
+      return { isRemoved: world.leader?.core?.state?.members.length === 2, hasNewEpoch: world.epochs.size > 1 };
+    },
+    withRule: { isRemoved: true, hasNewEpoch: false },
+    withoutRule: { isRemoved: false, hasNewEpoch: true },
+  },
+
   // B dies when it has all slots of A, so A cannot give up its vote. Then C is added.
   "M7-voters": {
     members: 2,

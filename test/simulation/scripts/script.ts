@@ -9,7 +9,8 @@ import { COORDINATORS } from "../scenarios/leader-faults.ts";
 import type { Message, Passing } from "../world/network.ts";
 import type { SimulatedNode } from "../world/simulated-node.ts";
 import { World } from "../world/world.ts";
-import { simulateParts, simulateSlots } from "../mutants/switches.ts";
+import { simulateParts, simulateSlots, simulateThresholds } from "../mutants/switches.ts";
+import type { Constants } from "../mutants/thresholds.ts";
 
 export const [A, B, C] = ["127.0.0.1:5001", "127.0.0.1:5002", "127.0.0.1:5003"] as const;
 export const [FIRST, SECOND] = COORDINATORS;
@@ -39,6 +40,8 @@ interface Setup {
 }
 
 export interface Script extends Setup {
+  /** Default: the real ones. */
+  readonly thresholds?: Constants;
   /** @returns the observation, or a promise of it */
   run(cluster: ScriptedCluster): unknown;
   readonly withRule: unknown;
@@ -50,7 +53,12 @@ export type Scripts = Readonly<Record<string, Script>>;
 
 /** @returns the observation */
 export async function runScript(script: Script, seed: number, without: readonly string[]): Promise<unknown> {
-  return await script.run(new ScriptedCluster(seed, new Set(without), script));
+  simulateThresholds(script.thresholds);
+  try {
+    return await script.run(new ScriptedCluster(seed, new Set(without), script));
+  } finally {
+    simulateThresholds();
+  }
 }
 
 type Filter = (passing: Passing) => boolean;
