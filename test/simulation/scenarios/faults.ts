@@ -132,8 +132,7 @@ export class Faults {
       case "pause coordinator":
         return this.#pauseCoordinator();
       case "hand over":
-        if (world.leader) world.request({ op: "stepdown" }, () => undefined, world.leader.process.name);
-        return;
+        return this.#onLeader.handOver();
       case "partition":
       case "one-way partition":
         return this.#partition(address, fault === "partition");

@@ -126,10 +126,17 @@ export class LeaderFaults {
     });
   }
 
+  /** By `stepdown`, or by SIGTERM and a restart. */
+  handOver(): void {
+    const { leader } = this.#world;
+    if (!leader) return;
+    if (chance(this.#random, 0.3)) leader.retire(() => this.stop(leader));
+    else this.#world.request({ op: "stepdown" }, () => undefined, leader.process.name);
+  }
+
   /** The leader restarts without a handover. Its last answers arrive. */
-  stop(): void {
+  stop(leader = this.#world.leader): void {
     const world = this.#world;
-    const { leader } = world;
     if (!leader) return;
     const { name } = leader.process;
     world.trace(`coordinator ${name} stops`);

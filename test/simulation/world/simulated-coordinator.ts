@@ -62,6 +62,7 @@ export class SimulatedCoordinator {
   /** Pending writes of the voter file, which keep their order. */
   #saves: Extract<CoordinatorEffect, { type: "saveVoter" }>[] = [];
   #wakeAt: number | undefined;
+  #onDrained = (): void => undefined;
 
   constructor(process: Process, host: CoordinatorHost) {
     this.process = process;
@@ -116,7 +117,13 @@ export class SimulatedCoordinator {
     this.#handle({ type: "start" });
   }
 
-  /** Ends its open requests, as on SIGTERM. It keeps answering until `crash`. */
+  /** The first steps after SIGTERM: hands over or resigns, and waits for its open requests. */
+  retire(onDrained: () => void): void {
+    this.#onDrained = onDrained;
+    this.#handle({ type: "retire" });
+  }
+
+  /** Ends its open requests, as the last step after SIGTERM. It keeps answering until `crash`. */
   stop(): void {
     for (const effect of this.core?.stop() ?? []) this.#execute(effect);
   }
@@ -180,7 +187,9 @@ export class SimulatedCoordinator {
       case "role":
         return this.#host.role(this, effect.role);
       case "retired":
+        return this.process.after(0, () => this.#handle({ type: "drain" }));
       case "drained":
+        return this.process.after(0, this.#onDrained);
       case "swept":
       case "clients":
       case "audit":
