@@ -3,7 +3,7 @@
 // It remembers the versions recently sent, so that no watcher sees a key go backwards: a catch-up
 // read can finish after a newer write was published (W3).
 import { BATCH_LINE_BYTES } from "../../../shared/limits.ts";
-import { compare, format, valueWeight, type Version, ZERO } from "../../../shared/model/record.ts";
+import { compare, format, highest, valueWeight, type Version, ZERO } from "../../../shared/model/record.ts";
 import type { WatchedChange } from "../../../shared/protocol/client-messages.ts";
 import { lifetimeOf } from "../sequencer/apply-update.ts";
 import type { Epoch } from "../epoch.ts";
@@ -14,6 +14,13 @@ const GENERATION_MS = 5_000;
 /** The latest state of a key. Without a value, it is absent. */
 export interface KeyState extends Omit<Extract<ReadOutcome, { readonly type: "value" }>, "type" | "stale"> {
   readonly key: string;
+  /** The version of a published write. It is above the origin if a value was written again (C6). */
+  readonly writtenAs?: Version;
+}
+
+interface Sent {
+  readonly origin: Version;
+  readonly writtenAs: Version;
 }
 
 export interface ChangesLine {
@@ -22,8 +29,8 @@ export interface ChangesLine {
 
 export class ChangeLines {
   readonly #epoch: Epoch;
-  #young = new Map<string, Version>();
-  #old = new Map<string, Version>();
+  #young = new Map<string, Sent>();
+  #old = new Map<string, Sent>();
   #rotatedAt = 0;
   /** The reads in flight, oldest first. Each may have missed the versions after its start. */
   readonly #reads = new Set<{ readonly startedAt: number }>();
@@ -34,14 +41,14 @@ export class ChangeLines {
 
   /**
    * Skips states that are older than one already sent.
-   * @param lostUpTo Sent versions up to this one do not count, as their copies may be given up (W4).
+   * @param lostUpTo Writes up to this version do not count, as their copies may be given up (W4).
    */
   of(states: Iterable<KeyState>, lostUpTo: Version = ZERO): ChangesLine[] {
     const time = this.#epoch.time();
     const lines: ChangesLine[] = [];
     let bytes = Infinity;
-    for (const { key, value, origin, expiresAt } of states) {
-      if (!this.#admit(key, origin, lostUpTo)) continue; // W3
+    for (const { key, value, origin, expiresAt, writtenAs = origin } of states) {
+      if (!this.#admit(key, { origin, writtenAs }, lostUpTo)) continue; // W3
       const weight = key.length + valueWeight(value);
       if (bytes + weight > BATCH_LINE_BYTES) {
         lines.push({ changes: [] });
@@ -73,10 +80,10 @@ export class ChangeLines {
   }
 
   /** False if a newer version of the key was sent. Otherwise records this one. */
-  #admit(key: string, version: Version, lostUpTo: Version): boolean {
+  #admit(key: string, { origin, writtenAs }: Sent, lostUpTo: Version): boolean {
     const known = this.#young.get(key) ?? this.#old.get(key);
-    if (known && compare(known, version) > 0 && compare(known, lostUpTo) > 0) return false;
-    this.#young.set(key, version);
+    if (known && compare(known.origin, origin) > 0 && compare(known.writtenAs, lostUpTo) > 0) return false;
+    this.#young.set(key, { origin, writtenAs: highest(writtenAs, known?.writtenAs ?? ZERO) });
     return true;
   }
 }

@@ -374,7 +374,7 @@ export class Watches {
     for (const prefix of this.#watchers.prefixesOf(key)) {
       let pending = this.#pending.get(prefix);
       if (!pending) this.#pending.set(prefix, (pending = new Map()));
-      pending.set(key, { key, value, expiresAt, origin: originOf(write), commit });
+      pending.set(key, { key, value, expiresAt, origin: originOf(write), writtenAs: write.version, commit });
       this.#wake.resolve();
     }
   }

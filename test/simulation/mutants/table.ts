@@ -328,11 +328,16 @@ const ROWS: Table = {
   // Watches.
   "coordinator/core/watch/catch-up.ts": [["W3-tombstone", "tombstone && <<isAgreed>>", "true"]],
   "coordinator/core/watch/change-lines.ts": [
-    ["W3", "this.#admit(key, origin, lostUpTo)", "this.#admit(key, origin, lostUpTo) || true"],
-    ["W4-older", "compare(known, lostUpTo) > 0", "true"],
+    [
+      "W3",
+      "this.#admit(key, { origin, writtenAs }, lostUpTo)",
+      "this.#admit(key, { origin, writtenAs }, lostUpTo) || true",
+    ],
+    ["W4-older", "compare(known.writtenAs, lostUpTo) > 0", "true"],
   ],
   "coordinator/core/watch/siblings.ts": [["W11", "other.startsWith(stem)", "true"]],
   "coordinator/core/watch/watches.ts": [
+    ["W3-orphan", "writtenAs: <<write.version>>", "originOf(write)"],
     ["W3-now", "this.leader.hasRecovered", "true"],
     ["W7", "isOnLostTimeline(state, cursor)", "false"],
     ["W9", "<<watcher.outlet.report(watcher)>>; // W9", "undefined"],

@@ -147,6 +147,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("W2", "narrow", "a watcher's cursor passes writes that are in flight or in doubt"),
   bug("W2-start", "any", "a watch that began at now misses the changes before its first cursor"),
   bug("W3", "any", "a catch-up read ends after a newer change was published", 0.005),
+  bug("W3-orphan", "orphaned", "a catch-up undoes a write from before a purge that has just taken effect"),
   bug("W3-recovery", "transacting", "a slot that moves before it is recovered publishes an old value"),
   bug("W3-tombstone", "returning", "a catch-up believes a tombstone that only one replica has"),
   bug("W4-older", "decimated", "watchers lack a key that a forced removal has set back to an older value"),

@@ -173,6 +173,44 @@ export const WATCH_SCRIPTS: Scripts = {
     withoutRule: "stale",
   },
 
+  // A put has reached one replica, which is down during a purge. It takes effect while a catch-up
+  // that has read the value before it waits for another key.
+  "W3-orphan": {
+    slots: 64,
+    collectAfterMs: 5_000,
+    run(cluster) {
+      const { world } = cluster;
+      const addresses: Readonly<Record<string, string>> = { A, B, C, D: "127.0.0.1:5004" };
+      world.addNode(addresses["D"]!);
+      cluster.must({ op: "addnode", node: "D", address: addresses["D"] });
+      const { slots } = world.leader!.core!.state!;
+      const [holder, ...others] = slots[cluster.slotOf(KEY)]!.members;
+      const slot = slots.findIndex(({ members }) => !members.includes(holder!));
+      const slow = cluster.keyIn(cluster.slotOf(KEY));
+      cluster.put("old");
+      cluster.put("old", { key: slow });
+      cluster.drop(writes({ from: FIRST, to: others.map((node) => addresses[node]!), value: "new" }));
+      cluster.send({ op: "put", key: KEY, value: "new" });
+      world.runFor(50);
+      cluster.node(addresses[holder!]!).crash();
+      cluster.failOver();
+      cluster.must({ op: "delete", key: cluster.keyIn(slot) });
+      world.runUntil(() => (world.leader?.core?.state?.purged?.[0] ?? 0) === world.leader?.core?.epoch);
+      const release = cluster.hold(writes({ key: slow }));
+      cluster.send({ op: "put", key: slow, value: "new" });
+      const watchers = watch(cluster);
+      cluster.runUntilSent(({ message }) => "found" in message);
+      cluster.node(addresses[holder!]!).start();
+      while (cluster.ask({ op: "get", key: KEY, consistency: "all" })["value"] !== "new") world.runFor(50);
+      world.runFor(50);
+      release();
+      world.runFor(2_000);
+      return judge(watchers, "new");
+    },
+    withRule: "up to date",
+    withoutRule: "stale",
+  },
+
   // The watcher has a transaction that is only in the journal, and C lacks the value before it.
   "W3-recovery": {
     run(cluster) {
