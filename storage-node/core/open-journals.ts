@@ -17,7 +17,7 @@ import {
   type JournalNames,
   journalNames,
 } from "../../shared/model/journal.ts";
-import { compare, highest, type Version, ZERO } from "../../shared/model/record.ts";
+import { compare, highest, type StoredRecord, type Version, ZERO } from "../../shared/model/record.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { Control } from "./control.ts";
 import type { PendingWrite, PendingWrites } from "./pending-writes.ts";
@@ -58,6 +58,21 @@ export class OpenJournals {
     return this.#generation;
   }
 
+  /**
+   * A move's rewrite of an old value (M3) can arrive late, and replace the write of a transaction
+   * that has left the journal. That write is then missed again.
+   */
+  beforeRewrite({ slot, key, record: { origin } }: PendingWrite): void {
+    if (isJournal(key)) return;
+    try {
+      const replaced = this.#pending.find(key)?.record ?? this.#storedAbove(slot, key, origin);
+      if (replaced && compare(replaced.origin, origin) > 0) this.#miss(key, replaced.origin);
+    } catch (error) {
+      if (!isDamaged(error)) throw error;
+      this.#nextGeneration();
+    }
+  }
+
   /** Call it for every write, before that is durable. */
   written(write: PendingWrite): void {
     const { slot, key } = write;
@@ -93,13 +108,17 @@ export class OpenJournals {
     try {
       for (const [key, id] of droppedFrom(this.#announcedIn(slot), announced)) {
         if (this.#awaitPending(key, id) || this.#isStored(slot, key, id)) continue;
-        this.#missed.set(key, { id: highest(id, this.#missed.get(key)?.id ?? ZERO) });
+        this.#miss(key, id);
       }
     } catch (error) {
       if (!isDamaged(error)) throw error;
       this.#nextGeneration();
     }
     this.#announced.set(slot, announced);
+  }
+
+  #miss(key: string, id: Version): void {
+    this.#missed.set(key, { id: highest(id, this.#missed.get(key)?.id ?? ZERO) });
     if (this.#missed.size > MISSED_KEYS_MAX) this.#nextGeneration();
   }
 
@@ -116,6 +135,12 @@ export class OpenJournals {
     const order = compare(this.#engine.version(slot, key) ?? ZERO, id);
     if (order <= 0) return order === 0;
     return compare(this.#engine.read(slot, key, undefined, 0)?.origin ?? ZERO, id) >= 0;
+  }
+
+  /** The stored record, if its version is higher. Most rewrites need no value read for that. */
+  #storedAbove(slot: number, key: string, version: Version): StoredRecord | undefined {
+    const isAbove = compare(this.#engine.version(slot, key) ?? ZERO, version) > 0;
+    return isAbove ? this.#engine.read(slot, key, undefined, 0) : undefined;
   }
 
   #nextGeneration(): void {

@@ -109,6 +109,7 @@ export class Registers {
     const { origin = version, operation = "", expiresAt } = op;
     const record: StoredRecord = { version, origin, value, operation, expiresAt };
     const pending: PendingWrite = { type: "write", slot, key, record, handle, position: 0 };
+    if (op.origin) this.openJournals.beforeRewrite(pending);
     pending.position = this.#control.write(pending);
     this.#pending.add(pending);
     this.openJournals.written(pending);

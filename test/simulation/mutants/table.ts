@@ -42,7 +42,10 @@ const ROWS: Table = {
   ],
   "storage-node/core/healing.ts": [["N13-late", "changed < 0", "true"]],
   "storage-node/core/direct-reads.ts": [["Q3", "this.#node.registers.openJournals.mayChange(slot, key, now)", "false"]],
-  "storage-node/core/open-journals.ts": [["Q3-generation", "this.#generation++", "undefined"]],
+  "storage-node/core/open-journals.ts": [
+    ["Q3-generation", "this.#generation++", "undefined"],
+    ["Q3-rewrite", "this.#miss(key, replaced.origin)", "undefined"],
+  ],
   "storage-node/core/voter.ts": [
     ["N1-votes", "mark[0] !== log[0]", "false"],
     ["N11-votes", "log[1] < mark[1]", "false"],

@@ -143,6 +143,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("Q2-stamp", "lagging", "a client reads from nodes that have lost the slot"),
   bug("Q3", "transacting", "a node answers although a transaction may have changed the key", 0.22),
   bug("Q3-missed", "overtaking", "a node serves a key that has left its journal before the value came"),
+  bug("Q3-rewrite", "overtaking", "a node serves an old value that a late rewrite has put over a committed one"),
   bug("Q3-generation", "overtaking", "a node drops its table of missed writes, and keeps its readers"),
   bug("W2", "narrow", "a watcher's cursor passes writes that are in flight or in doubt"),
   bug("W2-start", "any", "a watch that began at now misses the changes before its first cursor"),

@@ -49,6 +49,27 @@ export const DIRECT_READ_SCRIPTS: Scripts = {
     withoutRule: ["old", "old"],
   },
 
+  // The journal is emptied. Then A gets the old value under a new version, as from a move whose
+  // connection had broken.
+  "Q3-rewrite": {
+    run(cluster) {
+      const { world } = cluster;
+      cluster.put("old");
+      const { origin } = cluster.stored(A)!;
+      const read = readerAt(cluster, A);
+      cluster.must({ op: "atomic", changes: [{ op: "put", key: KEY, value: "new" }] });
+      world.runFor(2_000);
+      const before = read();
+      const { cluster: name, id: node, incarnation } = cluster.node(A).disk.control.identity;
+      const place = { slot: cluster.slotOf(KEY), stamp: [1, 1_000], key: KEY };
+      const ops = [{ op: "write", ...place, version: [1, 1_000], origin, value: "old", expiresAt: 0 }];
+      world.ask({ op: "batch", cluster: name, node, incarnation, epoch: 1, ops }, 1_000, A);
+      return [before, read()];
+    },
+    withRule: ["new", "refused"],
+    withoutRule: ["new", "old"],
+  },
+
   // Meanwhile A refuses another client for so long that it gives up waiting for the write.
   "Q3-generation": {
     run: (cluster) =>
