@@ -92,7 +92,11 @@ export class ElectionFaults {
     const isComplete = world.lineage?.candidates.every((state) =>
       state.voters.every(({ id }) => isPresent(world, state, id) && id !== copy.voterFile?.seat),
     );
-    if (isComplete !== true) return;
+    // The manual excludes a copy at the address that the cluster has for the original.
+    const looksLikeRestart = world.lineage?.candidates.some(({ voters }) =>
+      voters.some(({ id, address }) => id === original.voterFile?.seat && address === copy.process.name),
+    );
+    if (isComplete !== true || looksLikeRestart === true) return;
     world.trace(`${copy.process.name} gets a copy of the files of ${original.process.name}`);
     world.crashCoordinator(copy.process.name);
     copy.clusterFile = original.clusterFile;
