@@ -36,10 +36,7 @@ export function readJson(file: string): Readonly<Record<string, unknown>> | unde
 }
 
 function damaged(file: string): KvError {
-  return new KvError(
-    "BAD_REQUEST",
-    `${file} is damaged; restore it, or move it away and start with --join host:port of any node`,
-  );
+  return new KvError("BAD_REQUEST", `${file} is damaged; move it away and start with --join host:port of any node`);
 }
 
 /** @throws KvError if the file is damaged, or too new */
