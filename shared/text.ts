@@ -21,6 +21,11 @@ export function escaped(text: string): string {
   return text.replace(UNSAFE, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }
 
+/** Quotes a word for a POSIX shell, if it needs that. */
+export function shellWord(word: string): string {
+  return /^[\w./:@%+=-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
+}
+
 export function truncate(text: string, charsMax: number): string {
   if (text.length <= charsMax) return text;
   const end = /[\ud800-\udbff]/.test(text[charsMax - 2] ?? "") ? charsMax - 2 : charsMax - 1;

@@ -1,20 +1,27 @@
 // Runs `verify` and `compact` on a directory: that of a storage node, of `open`, or of `up`, which
 // has several nodes.
 
-import { existsSync, readdirSync, statSync } from "node:fs";
+import { accessSync, constants, existsSync, readdirSync, statSync } from "node:fs";
 import path from "node:path";
 import { KvError } from "../../shared/errors.ts";
 import { EMBEDDED_MARKER, storeDirectory } from "../../shared/process/data-directory.ts";
 import { HeldElsewhereError, lockDataDirectory } from "../../shared/process/data-lock.ts";
-import { DirectoryInUseError } from "../../shared/process/directory-lock.ts";
-import { ASIDE, FORMAT_FILE } from "../../storage-node/engine/directory/data-directory.ts";
-import { DataDirectoryError } from "../../storage-node/engine/directory/errors.ts";
-import { compactDirectory, type OfflineOptions, verifyDirectory } from "../../storage-node/engine/directory/offline.ts";
+import { DirectoryInUseError, type DirectoryLock } from "../../shared/process/directory-lock.ts";
+import { kernelHolder } from "../../shared/process/kernel-lock.ts";
+import { shellWord } from "../../shared/text.ts";
+import { ASIDE } from "../../storage-node/engine/directory/data-directory.ts";
+import { DataDirectoryError, NewerFormatError } from "../../storage-node/engine/directory/errors.ts";
+import { FORMAT_FILE, isNodeFile } from "../../storage-node/engine/directory/format-file.ts";
+import {
+  compactDirectory,
+  type OfflineOptions,
+  type Verified,
+  verifyDirectory,
+} from "../../storage-node/engine/directory/offline.ts";
 import { damageText, remedyOf } from "../../storage-node/engine/table/damage.ts";
 import { isNoSpace } from "../../storage-node/engine/wal/files.ts";
-import { DamagedLogError } from "../../storage-node/engine/wal/recovery.ts";
 import { fileNamed } from "../backup/folder/format.ts";
-import { causeOf, logCheck } from "./damage.ts";
+import { positionFilesOf } from "./damage.ts";
 import type { CompactedDirectory, DirectoryProgress, VerifiedDirectory } from "../shell/directory-results.ts";
 import { UsageError } from "../shell/failure.ts";
 
@@ -24,35 +31,63 @@ const WHICH = "name the --data-dir of a node, or the directory of open() or up";
 export async function verify(given: string, progress: DirectoryProgress): Promise<VerifiedDirectory[]> {
   const results: VerifiedDirectory[] = [];
   for (const directory of nodeDirectories(given)) {
+    const isReadOnly = !isAllowed(directory, constants.W_OK) && isAllowed(ownedFile(directory), constants.R_OK);
+    if (!isReadOnly) checkOwner(directory);
     try {
-      const { id = "", hasReplicas, damage } = await withNode(directory, progress, verifyDirectory);
+      const { id = "", hasReplicas, damage } = await withNode(directory, progress, verifyLocked);
       const problem = hasReplicas
-        ? "Start the node: it heals if the other replicas are intact"
-        : `This is the only copy. ${remedyOf(damage, `./runtime compact ${given} --salvage`)}`;
+        ? "Start the node: it heals if the other replicas are intact. Otherwise see docs/failures.md"
+        : `This is the only copy. ${remedyOf(damage, `./runtime compact ${shellWord(given)} --salvage`)}`;
       const found =
         damage.length === 0
           ? ({ result: "intact" } as const)
           : ({ result: "damaged", damage: damageText(damage), problem } as const);
       results.push({ id, directory, ...found });
     } catch (error) {
-      if (!(error instanceof KvError) || error.code !== "DAMAGED") throw error;
-      results.push({ id: "", directory, result: "damaged", damage: error.message });
+      if (!(error instanceof KvError) || error.code !== "UNSUPPORTED_PROTOCOL") throw error;
+      results.push({ id: "", directory, result: "unchecked", problem: error.message });
     }
   }
   return results;
 }
 
-/** @throws UsageError, KvError LOCKED, DAMAGED or DISK_FULL */
+async function verifyLocked(directory: string, options: OfflineOptions): Promise<Verified> {
+  const lock = await lockIfWritable(directory);
+  try {
+    return await verifyDirectory(directory, options);
+  } finally {
+    await lock?.release();
+  }
+}
+
+/** @throws DirectoryInUseError, also for a read-only view of a directory that is in use */
+async function lockIfWritable(directory: string): Promise<DirectoryLock | undefined> {
+  if (isAllowed(directory, constants.W_OK)) return await lockDataDirectory(directory);
+  const pid = await kernelHolder(directory);
+  if (pid !== undefined) throw new DirectoryInUseError(directory, pid);
+  return undefined;
+}
+
+function isAllowed(file: string, mode: number): boolean {
+  try {
+    accessSync(file, mode);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** @throws UsageError, KvError LOCKED, DAMAGED, DISK_FULL, or UNSUPPORTED_PROTOCOL for newer data */
 export async function* compact(
   given: string,
   salvage: boolean,
   progress: DirectoryProgress,
 ): AsyncGenerator<CompactedDirectory> {
   for (const directory of nodeDirectories(given)) {
+    checkOwner(directory);
     const run = (node: string, options: OfflineOptions) => compactDirectory(node, { ...options, salvage });
     const { id = "", bytesBefore, bytesAfter, tombstones, ...more } = await withNode(directory, progress, run);
-    const salvaged = more.salvage && { salvage: { ...more.salvage, isOldCopy: more.hasReplicas } };
-    yield { id, directory, bytesBefore, bytesAfter, tombstones, ...salvaged };
+    yield { id, directory, bytesBefore, bytesAfter, tombstones, ...(more.salvage && { salvage: more.salvage }) };
   }
 }
 
@@ -61,14 +96,13 @@ async function withNode<Result>(
   progress: DirectoryProgress,
   work: (directory: string, options: OfflineOptions) => Promise<Result>,
 ): Promise<Result> {
-  checkOwner(directory);
   const parent = path.dirname(path.resolve(directory));
   const isStore = existsSync(path.join(parent, EMBEDDED_MARKER));
   try {
     // `open` waits for this lock.
-    const lock = isStore ? await lockDataDirectory(parent) : undefined;
+    const lock = isStore ? await lockIfWritable(parent) : undefined;
     const options = {
-      checkLog: isStore ? logCheck(directory) : undefined,
+      positionFiles: isStore ? positionFilesOf(directory) : undefined,
       progress: (step: string, done: number) => progress(directory, step, done),
     };
     try {
@@ -87,23 +121,35 @@ async function withNode<Result>(
     }
     if (isNoSpace(error))
       throw new KvError("DISK_FULL", `the disk of ${directory} is full, and the table is unchanged; free some space`);
-    if (error instanceof DataDirectoryError || error instanceof DamagedLogError)
-      throw new KvError("DAMAGED", isStore ? causeOf(error) : error.message);
+    if (error instanceof NewerFormatError) throw new KvError("UNSUPPORTED_PROTOCOL", error.message);
+    if (error instanceof DataDirectoryError) throw new KvError("DAMAGED", error.message);
     throw error;
   }
 }
 
 /** New files would belong to this user, and the node could not open them. */
 function checkOwner(directory: string): void {
-  const { uid } = statSync(path.join(directory, FORMAT_FILE));
+  const { uid } = statSync(ownedFile(directory));
   if (uid === (process.geteuid?.() ?? uid)) return;
   throw new UsageError(`${directory} belongs to another user`, { hint: `run the command with: sudo -u '#${uid}'` });
+}
+
+/** A file that the node has created. The directory itself may be a mount point. */
+function ownedFile(directory: string): string {
+  const names = readdirSync(directory).sort();
+  return path.join(directory, names.find(isNodeFile) ?? FORMAT_FILE);
+}
+
+/** Also one that has lost its format file. */
+function isNode(directory: string): boolean {
+  return (
+    isAllowed(directory, constants.R_OK) && statSync(directory).isDirectory() && readdirSync(directory).some(isNodeFile)
+  );
 }
 
 function nodeDirectories(given: string): string[] {
   if (statSync(given, { throwIfNoEntry: false })?.isDirectory() !== true)
     throw new UsageError(`${given} is no directory`, { hint: WHICH });
-  const isNode = (directory: string): boolean => existsSync(path.join(directory, FORMAT_FILE));
   if (isNode(given)) return [given];
   const nodes = [storeDirectory(given), given]
     .filter((parent) => existsSync(parent))

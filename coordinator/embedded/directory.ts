@@ -25,9 +25,11 @@ import { HeldElsewhereError, lockDataDirectory, recordedPid } from "../../shared
 import { DirectoryInUseError, type DirectoryLock } from "../../shared/process/directory-lock.ts";
 import { syncDirectoryBlocking } from "../../shared/process/file-system.ts";
 import { sleep } from "../../shared/process/timers.ts";
+import { shellWord } from "../../shared/text.ts";
+import type { PositionSource } from "../../storage-node/engine/directory/position-file.ts";
 import { isNoSpace } from "../../storage-node/engine/wal/files.ts";
 import { replaceClusterFile, replaceFile } from "../server/state-files.ts";
-import { logCheck, recordPosition, RESTORE } from "./damage.ts";
+import { formatIsMissing, positionFilesOf, recordPosition } from "./damage.ts";
 import type { Home } from "./home.ts";
 import { removeSocket } from "./sharing/socket.ts";
 
@@ -91,7 +93,7 @@ export class StoreDirectory implements Home {
     this.path = directory;
     this.node = path.join(storeDirectory(directory), NODE_ID);
     this.clusterFile = path.join(storeDirectory(directory), "cluster.json");
-    this.engine = { checkLog: logCheck(this.node) };
+    this.engine = { positionFiles: positionFilesOf(this.node) };
     this.#lock = lock;
     this.#identity = identityOf(storeDirectory(directory));
   }
@@ -120,8 +122,8 @@ export class StoreDirectory implements Home {
     if (address !== undefined) replaceFile(portFile, { format: 1, address });
   }
 
-  recordPosition(position: number): void {
-    recordPosition(this.node, position);
+  recordPosition(engine: PositionSource): void {
+    recordPosition(this.node, engine);
   }
 
   release(): Promise<void> {
@@ -166,7 +168,7 @@ function checkContents(directory: string): void {
 
 function missingData(store: string): Error {
   const node = path.join(store, NODE_ID);
-  if (namesIn(node).length > 0) return new Error(`${path.join(node, "format.json")} is missing. ${RESTORE}`);
+  if (namesIn(node).length > 0) return new Error(formatIsMissing(node));
   return new Error(`its data is missing: there is none in ${node}. Put it back, or delete ${store} to start empty`);
 }
 
@@ -180,9 +182,8 @@ export function diskIsFull(directory: string): KvError {
 
 /** Without the directory, `up` would start an empty cluster in ./data. */
 function useCluster(directory: string): string {
-  const quoted = /^[\w./-]+$/.test(directory) ? directory : `'${directory.replaceAll("'", `'\\''`)}'`;
   const isUsual = identityOf(storeDirectory(directory)) === identityOf(storeDirectory("data"));
-  return `start it with \`npx holdfast up${isUsual ? "" : ` ${quoted}`}\`, and use connect() instead of open()`;
+  return `start it with \`npx holdfast up${isUsual ? "" : ` ${shellWord(directory)}`}\`, and use connect() instead of open()`;
 }
 
 /** @param others The nodes with a folder beside A. `removenode` leaves that folder behind. */

@@ -8,6 +8,7 @@ import { warnOnce } from "../../shared/client/warnings.ts";
 import type { ClusterId } from "../../shared/model/record.ts";
 import { storeDirectory } from "../../shared/process/data-directory.ts";
 import type { NodeServerOptions } from "../../storage-node/server.ts";
+import type { PositionSource } from "../../storage-node/engine/directory/position-file.ts";
 
 export interface Home {
   /** For messages. */
@@ -30,7 +31,7 @@ export interface Home {
    */
   describe(cluster: ClusterId, address?: string): void;
   /** See damage.ts. @throws an error of the system */
-  recordPosition(position: number): void;
+  recordPosition(engine: PositionSource): void;
   release(): Promise<void>;
 }
 

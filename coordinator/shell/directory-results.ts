@@ -19,12 +19,25 @@ export interface CompactedDirectory {
 }
 
 export interface Salvage {
-  /** The path of the damaged file. */
+  /** The path of the old table. */
   readonly kept: string;
   readonly lost: readonly LostKeys[];
   /** They may have old values, or lack keys. */
   readonly doubtfulSlots: readonly number[];
   readonly isOldCopy: boolean;
+  /** Only if the log was damaged. */
+  readonly log?: SalvagedLog;
+}
+
+export interface SalvagedLog {
+  /** The folder with its old files. */
+  readonly kept: string;
+  /** Each gap, with the versions on both sides of it. */
+  readonly ranges: readonly { readonly records: number; readonly after?: string; readonly before?: string }[];
+  /** They have lost their latest write. There may be others, whose names cannot be read. */
+  readonly keys: readonly string[];
+  /** They have lost a write, but have a later one. */
+  readonly overwritten: readonly string[];
 }
 
 interface LostKeys {

@@ -12,6 +12,7 @@ import type { Socket } from "node:net";
 import type { Readable, Writable } from "node:stream";
 import { fileURLToPath } from "node:url";
 import { asTyped, IS_PACKAGE } from "../../../shared/process/command-line.ts";
+import { shellWord } from "../../../shared/text.ts";
 
 const STOP_MS_MAX = 8_000;
 /** As seen from dist/coordinator/cli/up/. */
@@ -168,5 +169,5 @@ export function commandLines(words: readonly string[]): string[] {
 
 /** Quotes words for a Unix shell. */
 export function shellText(words: readonly string[]): string {
-  return words.map((word) => (/^[\w./:@%+=-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`)).join(" ");
+  return words.map(shellWord).join(" ");
 }

@@ -19,7 +19,7 @@ import {
 import { recordedPid } from "../../../shared/process/data-lock.ts";
 import { DirectoryInUseError, LOCK_FILE, lockHolder } from "../../../shared/process/directory-lock.ts";
 import { syncDirectoryBlocking } from "../../../shared/process/file-system.ts";
-import { causeOf, checkNode, RESTORE } from "../../embedded/damage.ts";
+import { causeOf, checkNode, formatIsMissing } from "../../embedded/damage.ts";
 import { UsageError } from "../../shell/failure.ts";
 import { safeText } from "../../shell/text.ts";
 import { shellText } from "./child-process.ts";
@@ -110,7 +110,7 @@ export async function checkStore(store: string): Promise<void> {
     throw new KvError("LOCKED", `${who} has the store in ${shown} open; stop it, then type this command again`);
   if (!isEmbedded(store)) return;
   if (nodesWithData(store).length === 0 && existsSync(path.join(store, "A", "table")))
-    throw new KvError("BAD_REQUEST", `the store in ${shown} lacks A/format.json. ${RESTORE}`);
+    throw new KvError("BAD_REQUEST", formatIsMissing(path.join(shown, "A")));
   if (nodesWithData(store).length === 0)
     throw new KvError("BAD_REQUEST", `the store in ${shown} has no data; put its folder A back, or delete ${shown}`);
   if (!existsSync(path.join(store, "cluster.json")))

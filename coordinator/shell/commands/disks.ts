@@ -2,10 +2,16 @@
 
 import type { VerifiedNode } from "../../../shared/protocol/repair-messages.ts";
 import type { CommandSpec, Reply, ShellContext } from "../command.ts";
-import type { CompactedDirectory, DirectoryProgress, Salvage } from "../directory-results.ts";
+import type { CompactedDirectory, DirectoryProgress, Salvage, SalvagedLog } from "../directory-results.ts";
 import { throwIfCancelled } from "../failure.ts";
 import { required, withoutId } from "../parse.ts";
 import { countOf, escaped, sizeText, type Style } from "../text.ts";
+
+const RESTORE_LINES = ["To get missing keys from a backup:", "  ./runtime restore <folder> --at <time> --if-absent"];
+const OLD_COPY_LINES = [
+  "This node now counts as an old copy: start it, and the others refill it.",
+  'If they are damaged, too, see "A damaged log" in docs/failures.md.',
+];
 
 export const VERIFY: CommandSpec = {
   name: "verify",
@@ -34,7 +40,7 @@ export const COMPACT: CommandSpec = {
   name: "compact",
   group: "cluster",
   args: [{ name: "directory", kind: "file" }],
-  options: [{ name: "salvage", help: "copy what is intact out of a damaged table" }],
+  options: [{ name: "salvage", help: "copy what is intact out of damaged files" }],
   help: "give unused disk space back",
   details: ["For a stopped node or a closed store. It needs space for a copy of the data."],
   examples: ["compact ./data", "compact ./data --salvage"],
@@ -93,7 +99,7 @@ function compactedLines(
   return [sizes, ...notes.map((note) => style.dim(note))];
 }
 
-function salvageLines({ kept, lost, doubtfulSlots, isOldCopy }: Salvage, style: Style): string[] {
+function salvageLines({ kept, lost, doubtfulSlots, isOldCopy, log }: Salvage, style: Style): string[] {
   const total = lost.reduce((sum, { keys, unnamed }) => sum + keys.length + unnamed, 0);
   const named = lost.flatMap(({ keys }) => keys.map((key) => JSON.stringify(key)));
   const unnamed = lost.flatMap(({ slot, unnamed: count, near }) =>
@@ -111,14 +117,31 @@ function salvageLines({ kept, lost, doubtfulSlots, isOldCopy }: Salvage, style: 
       : [`Lost: an unknown number of writes in ${slots}: ${rangesText(doubtfulSlots)}.`]),
     ...(total === 0 ? [] : [`Lost: ${countOf(total, "key")}. The damage may have changed a name.`]),
   ];
-  const next = isOldCopy
-    ? "This node now counts as an old copy: start it, and the others refill it."
-    : "To get lost keys from a backup: ./runtime restore <folder> --at <time> --if-absent";
+  const hasLoss = losses.length > 0 || log !== undefined;
   return [
-    ...(losses.length === 0 ? ["No key is lost."] : losses.map((line) => style.yellow(line))),
+    ...(hasLoss ? losses.map((line) => style.yellow(line)) : ["No key is lost."]),
     ...all.map((line) => `  ${escaped(line)}`),
-    `The damaged file stays as ${escaped(kept)}.`,
-    ...(isOldCopy || losses.length > 0 ? [next] : []),
+    ...(log ? logLines(log, style) : []),
+    `The old table stays as ${escaped(kept)}.`,
+    ...(isOldCopy ? OLD_COPY_LINES : []),
+    ...(!isOldCopy && hasLoss ? RESTORE_LINES : []),
+  ];
+}
+
+function logLines({ kept, ranges, keys, overwritten }: SalvagedLog, style: Style): string[] {
+  const gaps = ranges.map(({ records, after, before }) => {
+    const [from, to] = [after ? `version ${after}` : "its start", before ? `version ${before}` : "its end"];
+    return `Lost: ${before ? "" : "at least "}${countOf(records, "record")} of the log, between ${from} and ${to}.`;
+  });
+  const listed = (title: string, names: readonly string[]): string[] =>
+    names.length === 0 ? [] : [title, ...names.map((key) => `  ${escaped(JSON.stringify(key))}`)];
+  return [
+    ...gaps.map((line) => style.yellow(line)),
+    ...listed("These keys have lost their latest write:", keys),
+    ...listed("These keys have lost a write, but have a later one:", overwritten),
+    "Keys whose names cannot be read are not listed.",
+    style.yellow("Later writes may depend on the lost ones, and a transaction may be incomplete."),
+    `The old log stays in ${escaped(kept)}.`,
   ];
 }
 

@@ -10,7 +10,7 @@ import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { type ClusterState, decodeState, encodeState } from "../../../shared/model/cluster-state.ts";
 import type { ClusterId, Incarnation } from "../../../shared/model/record.ts";
-import { FORMAT_FILE, writeFormat } from "./data-directory.ts";
+import { FORMAT_FILE, writeFormat } from "./format-file.ts";
 import { DataDirectoryError } from "./errors.ts";
 import { openDiskEngine } from "../disk-engine.ts";
 import type { WalRecord } from "../engine.ts";

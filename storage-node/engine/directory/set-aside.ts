@@ -4,7 +4,7 @@
 // - `before-restored-1`: the directory was restored from a backup, so the node has lost writes and
 //   votes that it had acknowledged. It must neither serve that data (N7) nor vote again (V2). The
 //   operator deletes the folder.
-// - `before-healing-1`: the table is damaged (N13). The folder has a note on how to join again, and
+// - `before-healing-1`: a file is damaged (N13). The folder has a note on how to join again, and
 //   the node deletes it once it has. If the move is interrupted, the next start undoes it.
 
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
@@ -13,8 +13,11 @@ import type { NodeId } from "../../../shared/model/record.ts";
 import { isDataLockFile, lockDataDirectory } from "../../../shared/process/data-lock.ts";
 import { DirectoryInUseError } from "../../../shared/process/directory-lock.ts";
 import { removeDirectory, syncDirectoryBlocking } from "../../../shared/process/file-system.ts";
+import { POSITION_FILE } from "../../../shared/process/data-directory.ts";
 import { isPreparing, segmentNumber } from "../wal/segments.ts";
-import { ASIDE, FORMAT_FILE, openParts, TABLE_DIRECTORY } from "./data-directory.ts";
+import { ASIDE, openParts, TABLE_DIRECTORY } from "./data-directory.ts";
+import { DamagedDirectoryError } from "./errors.ts";
+import { FORMAT_FILE } from "./format-file.ts";
 
 const RESTORED = `${ASIDE}restored`;
 const HEALING = `${ASIDE}healing`;
@@ -61,7 +64,7 @@ export function setDamagedDataAside(directory: string, rejoin: Rejoin): Promise<
     const isOurs = (name: string): boolean => segmentNumber(name) !== undefined || isPreparing(name);
     mkdirSync(moving);
     writeFileSync(join(moving, NOTE_FILE), `${JSON.stringify(rejoin)}\n`, { mode: 0o600, flush: true });
-    move([FORMAT_FILE, TABLE_DIRECTORY, ...readdirSync(directory).filter(isOurs)], directory, moving);
+    move([FORMAT_FILE, POSITION_FILE, TABLE_DIRECTORY, ...readdirSync(directory).filter(isOurs)], directory, moving);
     renameSync(moving, aside);
     syncDirectoryBlocking(directory);
     return aside;
@@ -139,6 +142,6 @@ async function storedId(directory: string): Promise<NodeId | undefined> {
     return control.identity.id;
   } catch (error) {
     if (error instanceof DirectoryInUseError) throw error;
-    return undefined; // a damaged backup is moved as well
+    return error instanceof DamagedDirectoryError ? error.replica?.id : undefined; // a damaged backup is moved as well
   }
 }

@@ -5,9 +5,9 @@
 // The state record stays the same, so the log replays over either file, and a kill leaves one of
 // them. The index and the summaries are computed again.
 
-import { existsSync } from "node:fs";
+import { existsSync, lstatSync, realpathSync } from "node:fs";
 import { copyFile, link } from "node:fs/promises";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { SLOTS } from "../../../shared/limits.ts";
 import { toggle } from "../../../shared/model/hash.ts";
 import { isJournal } from "../../../shared/model/journal.ts";
@@ -73,8 +73,17 @@ export function copyBytes({ leaves, large }: TableSizes, { keys, tombstones, byt
   return FIXED_BYTES + large + Math.max(LEAF_FACTOR * inLeaves, Math.min(leaves, large) / 2);
 }
 
+/** The table's file, and the folder for its copy. A symbolic link may lead to another disk. */
+export function placesOf(directory: string): { readonly file: string; readonly copy: string } {
+  const named = join(directory, TABLE_FILE);
+  if (!existsSync(named) || !lstatSync(named).isSymbolicLink())
+    return { file: named, copy: join(directory, COPY_DIRECTORY) };
+  const file = realpathSync(named);
+  return { file, copy: `${file}.holdfast-${COPY_DIRECTORY}` };
+}
+
 export function removeUnfinishedCopy(directory: string): Promise<void> {
-  const copy = join(directory, COPY_DIRECTORY);
+  const { copy } = placesOf(directory);
   return existsSync(copy) ? removeDirectory(copy) : Promise.resolve();
 }
 
@@ -84,13 +93,12 @@ export function removeUnfinishedCopy(directory: string): Promise<void> {
  */
 export async function rebuild(table: GuardedTable, options: RebuildOptions): Promise<Loss[]> {
   const { directory } = table;
-  const target = join(directory, COPY_DIRECTORY);
+  const { file, copy: target } = placesOf(directory);
   try {
     await removeUnfinishedCopy(directory);
     await checkFiles(target);
     const losses = await writeCopy(table.snapshot, target, options);
     table.release();
-    const file = join(directory, TABLE_FILE);
     const { keepAs } = options;
     if (keepAs !== undefined) {
       await link(file, keepAs).catch(() => copyFile(file, keepAs));
@@ -99,7 +107,7 @@ export async function rebuild(table: GuardedTable, options: RebuildOptions): Pro
     // The findings belong to the old file.
     await removeFile(join(directory, SCRUB_FILE));
     await renameFile(join(target, TABLE_FILE), file);
-    await syncDirectory(directory);
+    await syncDirectory(dirname(file));
     table.scrub.replaced();
     return losses;
   } finally {

@@ -94,20 +94,34 @@ export function readBatch(bytes: Buffer, offset: number, segment: number): Batch
 }
 
 /**
- * Whether an intact batch with a higher number follows `offset`. If so, the damage before it is
+ * Where the next intact batch with a higher number begins. If there is one, the damage before it is
  * corruption and not a torn write.
  */
-export function hasLaterBatch(
+export function findLaterBatch(
   bytes: Buffer,
   offset: number,
   { segment, number }: { segment: number; number: number },
-): boolean {
-  const start = Buffer.alloc(8);
-  start.writeUInt32BE(BATCH_MAGIC, 0);
-  start.writeUInt32BE(segment, 4);
+): number | undefined {
+  const start = headerStart(BATCH_MAGIC, segment);
   for (let at = bytes.indexOf(start, offset); at >= 0; at = bytes.indexOf(start, at + 1)) {
     const found = readBatch(bytes, at, segment);
-    if (found.kind === "batch" && found.header.number > number) return true;
+    if (found.kind === "batch" && found.header.number > number) return at;
   }
-  return false;
+  return undefined;
+}
+
+/** Where the segment's own bytes end at the latest: at an end mark, or at a batch of an older one. */
+export function findEnd(bytes: Buffer, offset: number): number {
+  const start = headerStart(END_MAGIC, 0).subarray(0, 2); // the same for a batch
+  for (let at = bytes.indexOf(start, offset); at >= 0; at = bytes.indexOf(start, at + 1)) {
+    if (at + HEADER_BYTES <= bytes.length && readBatch(bytes, at, bytes.readUInt32BE(at + 4)).kind !== "bad") return at;
+  }
+  return bytes.length;
+}
+
+function headerStart(magic: number, segment: number): Buffer {
+  const start = Buffer.alloc(8);
+  start.writeUInt32BE(magic, 0);
+  start.writeUInt32BE(segment, 4);
+  return start;
 }

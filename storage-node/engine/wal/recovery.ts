@@ -1,8 +1,8 @@
 // Crash recovery: replays the write-ahead log from the last checkpoint. Batches are numbered
 // without gaps, which distinguishes corruption from a torn write:
 //
-// - Intact batches follow the damage, in the same segment or a later one: the log is corrupt, and
-//   the node does not start.
+// - Intact batches follow the damage, in the same segment or a later one: the log has a gap. The
+//   replay continues behind it, but only salvage may use the result.
 // - Nothing follows: a power cut tore the last write, or the last batch was damaged later. The log
 //   is truncated there. Acknowledged writes may be gone, so the node reports `tailCut`, and the
 //   leader compares its slots.
@@ -16,10 +16,18 @@
 import { join } from "node:path";
 import type { FileLayer } from "./files.ts";
 import { isPreparing, type SegmentFile, segmentName, segmentNumber } from "./segments.ts";
-import { type BatchHeader, HEADER_BYTES, hasLaterBatch, readBatch } from "./format.ts";
+import { type BatchHeader, findEnd, findLaterBatch, HEADER_BYTES, readBatch } from "./format.ts";
 
-/** The log cannot be trusted. The node has to start again with an empty directory. */
-export class DamagedLogError extends Error {}
+/** Batches that were durable, and are missing or damaged. */
+export interface LogGap {
+  /** For people. */
+  readonly text: string;
+  /** The positions before and after it. */
+  readonly from: number;
+  readonly to: number;
+  /** The bytes that are in their place. */
+  readonly remains: readonly Buffer[];
+}
 
 export interface Recovered {
   /** Number of the last whole batch. */
@@ -34,15 +42,16 @@ export interface Recovered {
   readonly bytes: number;
   readonly records: number;
   readonly tailCut: boolean;
+  readonly gaps: readonly LogGap[];
 }
 
-/** Called after the replay, before any file of the log changes. Throws to refuse the log. */
-export type CheckLog = (found: {
-  /** Number of records up to the last whole batch. */
-  readonly position: number;
-  /** A durable batch begins each checkpoint, and stays in the log. Without it, files are lost. */
-  readonly lacksCheckpointBatch: boolean;
-}) => void;
+export interface ReadLog extends Recovered {
+  /** The damaged bytes after the last whole batch. */
+  readonly tornBytes: readonly Buffer[];
+  /** Files that have no batch of this log. */
+  readonly needless: readonly string[];
+  readonly end: LogEnd | undefined;
+}
 
 interface RecoveryOptions {
   readonly files: FileLayer;
@@ -50,8 +59,7 @@ interface RecoveryOptions {
   /** What the table already has. */
   readonly from: { readonly applied: number; readonly batch: number; readonly position: number };
   /** Called with the records of each batch, in order. */
-  readonly replay: (payload: Buffer) => void;
-  readonly check?: CheckLog | undefined;
+  readonly replay: (payload: Buffer, header: BatchHeader) => void;
   readonly log: (message: string) => void;
   /** Milliseconds of a monotonic clock. */
   readonly now: () => number;
@@ -60,8 +68,8 @@ interface RecoveryOptions {
 /** A long replay logs its progress this often. */
 const PROGRESS_INTERVAL_MS = 1_000;
 
-/** @throws DamagedLogError, or what `check` throws */
-export async function recover(options: RecoveryOptions): Promise<Recovered> {
+/** Changes no file. */
+export async function readLog(options: RecoveryOptions): Promise<ReadLog> {
   const { files, directory, from, now } = options;
   const replay = new Replay(options);
   const used: SegmentFile[] = [];
@@ -78,10 +86,6 @@ export async function recover(options: RecoveryOptions): Promise<Recovered> {
     loggedAt = now();
     options.log(`replaying the log: ${used.length} of ${unapplied.length} segments, ${replay.records} records`);
   }
-  options.check?.({ position: replay.position, lacksCheckpointBatch: from.batch > 0 && replay.batch === from.batch });
-  // Before the first write, because the disk may be full.
-  for (const name of needless) await files.remove(join(directory, name));
-  if (replay.end) await rewriteTail(options, replay.end);
   return {
     batch: replay.batch,
     position: replay.position,
@@ -90,6 +94,10 @@ export async function recover(options: RecoveryOptions): Promise<Recovered> {
     bytes: replay.bytes,
     records: replay.records,
     tailCut: replay.damaged,
+    gaps: replay.gaps,
+    tornBytes: replay.skipped.map(({ bytes }) => bytes),
+    needless,
+    end: replay.end,
   };
 }
 
@@ -102,7 +110,19 @@ interface LogEnd {
   readonly bytes: Buffer;
 }
 
-async function rewriteTail({ files, directory }: RecoveryOptions, { segment, offset, bytes }: LogEnd): Promise<void> {
+/** Prepares a log without gaps for new writes. */
+export async function settleLog(
+  { needless, end, tailCut }: ReadLog,
+  { files, directory, log }: Pick<RecoveryOptions, "files" | "directory" | "log">,
+): Promise<void> {
+  // Before the first write, because the disk may be full.
+  for (const name of needless) await files.remove(join(directory, name));
+  if (!end) return;
+  if (tailCut)
+    log(
+      "the end of the log was cut off, probably after a power cut. The leader will compare the data of this node with the other replicas",
+    );
+  const { segment, offset, bytes } = end;
   const file = await files.open(join(directory, segmentName(segment)), { create: false });
   try {
     await file.write(bytes, offset);
@@ -127,6 +147,9 @@ class Replay {
   /** The tail of a segment was damaged, with no intact batch after it. */
   damaged = false;
   end: LogEnd | undefined;
+  readonly gaps: LogGap[] = [];
+  /** The damage since the last whole batch. */
+  skipped: { readonly text: string; readonly bytes: Buffer }[] = [];
 
   constructor(options: RecoveryOptions) {
     this.#options = options;
@@ -144,44 +167,43 @@ class Replay {
     for (;;) {
       const found = readBatch(bytes, offset, number);
       if (found.kind === "end" && offset === 0) return false;
-      if (found.kind !== "batch") {
-        if (found.kind === "bad") this.#bad(number, bytes, offset);
-        this.end = { segment: number, offset: last, bytes: bytes.subarray(last, offset + HEADER_BYTES) };
-        return true;
+      if (found.kind === "batch") {
+        this.#take(found.header, found.payload);
+        [last, offset] = [offset, found.next];
+        continue;
       }
-      this.#take(found.header, found.payload);
-      last = offset;
-      offset = found.next;
+      const later = found.kind === "bad" ? this.#skip(number, bytes, offset) : undefined;
+      if (later === undefined) break;
+      offset = later;
     }
+    this.end = { segment: number, offset: last, bytes: bytes.subarray(last, offset + HEADER_BYTES) };
+    return true;
   }
 
   #take(header: BatchHeader, payload: Buffer): void {
     if (header.number !== this.batch + 1 || header.position !== this.position) {
-      throw this.#corrupt(
-        `batch ${this.batch + 1} is missing or damaged, but batch ${header.number} follows in ${segmentName(header.segment)}`,
-      );
+      const missing = `batch ${this.batch + 1} is missing, but batch ${header.number} follows in ${segmentName(header.segment)}`;
+      this.gaps.push({
+        text: this.skipped.at(-1)?.text ?? missing,
+        from: this.position,
+        to: Math.max(this.position, header.position),
+        remains: this.skipped.map(({ bytes }) => bytes),
+      });
     }
-    this.#options.replay(payload);
+    if (this.skipped.length > 0) this.skipped = [];
+    this.#options.replay(payload, header);
     this.batch = header.number;
-    this.position += header.records;
+    this.position = header.position + header.records;
     this.bytes += payload.length;
   }
 
-  #bad(segment: number, bytes: Buffer, offset: number): void {
-    if (hasLaterBatch(bytes, offset, { segment, number: this.batch + 1 })) {
-      throw this.#corrupt(`${segmentName(segment)} is damaged at byte ${offset}, and undamaged writes follow`);
-    }
-    this.damaged = true;
+  /** @returns where the segment continues, if it does */
+  #skip(segment: number, bytes: Buffer, offset: number): number | undefined {
+    const later = findLaterBatch(bytes, offset, { segment, number: this.batch + 1 });
+    const text = `${segmentName(segment)} is damaged at byte ${offset}`;
+    this.skipped.push({ text, bytes: bytes.subarray(offset, later ?? findEnd(bytes, offset)) });
+    this.damaged ||= later === undefined;
     bytes.subarray(offset, offset + HEADER_BYTES).fill(0); // so that the damaged batch never becomes whole again
-    this.#options.log(
-      `the end of the log is damaged (${segmentName(segment)}, byte ${offset}) and was cut off, probably after a power cut. The leader will compare the data of this node with the other replicas`,
-    );
-  }
-
-  #corrupt(what: string): DamagedLogError {
-    return new DamagedLogError(
-      `the log in ${this.#options.directory} is corrupt: ${what}. Acknowledged writes may be missing, so this node does not start. ` +
-        "Move the directory away and start the node with an empty one: the other replicas have the data",
-    );
+    return later;
   }
 }

@@ -124,9 +124,9 @@ describe.each(RELEASES)("%s", (release) => {
       fs.cpSync(path.join(folder, "store"), whole, { recursive: true });
       // The release was killed, so it recorded the position only when it opened the store.
       const [file] = fs.readdirSync(path.join(whole, "up")).filter((name) => name.startsWith("position"));
-      await expect(openDamagedCopy(1)).rejects.toThrow(new RegExp(`confirmed writes are lost.* delete \\S+${file}$`));
+      await expect(openDamagedCopy(1)).rejects.toThrow(new RegExp(`has lost records.* according to \\S+${file}\\. `));
       await (await open(whole, PATIENT)).close();
-      await expect(openDamagedCopy(-2)).rejects.toThrow(/confirmed writes are lost.* delete \S+position\b/);
+      await expect(openDamagedCopy(-2)).rejects.toThrow(/has lost records.* according to \S+position\b/);
     });
 
   if (store)

@@ -11,7 +11,7 @@ import { data, folder, listing, opened, textOf, useDataDirectories } from "./fol
 useDataDirectories();
 
 const VALUE = "v".repeat(5_000);
-const LOST = /confirmed writes are lost.* To continue without those writes, delete .*position$/;
+const LOST = /has lost records: its end is missing .*position\. To keep what is intact/;
 const events = { durable: (): void => {}, failed: (): void => {} };
 
 const inStore = (name: string, directory = data): string => path.join(directory, "up", name);
@@ -26,7 +26,7 @@ async function putAndClose(key: string): Promise<void> {
   await kv.put(key, VALUE);
 }
 
-/** As the node of `up` does, which records no position. */
+/** Records no position. */
 async function checkpoint(): Promise<void> {
   const engine = await openDiskEngine({ directory: inStore("A"), events });
   await engine.checkpoint();
@@ -39,7 +39,7 @@ function copyOf(directory: string): string {
   return copy;
 }
 
-test("with any one file removed or emptied, it has all keys or advises a restore", async () => {
+test("with any one file removed or emptied, it has all keys or advises salvage", async () => {
   await putAndClose("table");
   await checkpoint();
   const logged = LONG ? ["first", "second", "last"] : ["last"];
@@ -56,7 +56,7 @@ test("with any one file removed or emptied, it has all keys or advises a restore
       if (result instanceof Error) {
         refused.add(name.replace(/\d+$/, ""));
         expect(result.code, result.message).toBe("STORE_FAILED");
-        expect(result.message).toMatch(/\. Restore the store from a backup(\. To continue without .*)?$/);
+        expect(result.message).toMatch(/\. To keep what is intact: npx holdfast compact \S+ --salvage$/);
         expect(result.message).not.toMatch(/replica|node |--join|backup.*backup/);
         expect(result.message).toMatch(/format\.json|table|log/.exec(name)?.[0] ?? name);
       } else {

@@ -115,7 +115,7 @@ test("a directory that is deleted while it is open fails its clients, and opens 
 test("damaged data is refused, without the advice for a node with replicas", async () => {
   await (await opened()).close();
   fs.writeFileSync(path.join(data, "up", "A", "table", "data.mdb"), "not a table");
-  const message = expect.stringMatching(/is damaged\. Restore the store from a backup$/);
+  const message = expect.stringMatching(/is damaged\. To keep what is intact: .* --salvage$/);
   await expect(opened()).rejects.toMatchObject({ code: "STORE_FAILED", message });
 });
 

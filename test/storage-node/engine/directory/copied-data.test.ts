@@ -5,7 +5,7 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { decodeState, encodeState } from "../../../../shared/model/cluster-state.ts";
 import type { ClusterId, NodeId, OwnerId } from "../../../../shared/model/record.ts";
 import { moveToCluster } from "../../../../storage-node/engine/directory/copied-data.ts";
-import { FORMAT_FILE } from "../../../../storage-node/engine/directory/data-directory.ts";
+import { FORMAT_FILE } from "../../../../storage-node/engine/directory/format-file.ts";
 import { ENGINE_LIMITS } from "../../../../storage-node/engine/engine.ts";
 import { emptySummary } from "../../../../storage-node/engine/slot-summary.ts";
 import { Table } from "../../../../storage-node/engine/table/table.ts";

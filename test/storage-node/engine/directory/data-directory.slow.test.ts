@@ -2,7 +2,7 @@
 import { cp, mkdir, readdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { FORMAT_FILE } from "../../../../storage-node/engine/directory/data-directory.ts";
+import { FORMAT_FILE } from "../../../../storage-node/engine/directory/format-file.ts";
 import { DataDirectoryError } from "../../../../storage-node/engine/directory/errors.ts";
 import { type FileLayer, realFiles } from "../../../../storage-node/engine/wal/files.ts";
 import { DiskHarness, removeDirectory, temporaryDirectory } from "../../../support/engine/harness.ts";
@@ -90,7 +90,7 @@ test("a directory without its table is refused, because the cluster still counts
 test("the error for a damaged table says what to do", async () => {
   await used();
   await writeFile(join(directory, "table", "data.mdb"), Buffer.alloc(65_536, 0x55));
-  expect((await refusal()).message).toMatch(/the table in .* is damaged\. Start the node with an empty/);
+  expect((await refusal()).message).toMatch(/the table in .* is damaged\. To keep what is intact: .* --salvage$/);
 });
 
 test("if the first start was interrupted before it wrote the format file, the next start continues", async () => {

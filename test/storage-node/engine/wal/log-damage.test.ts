@@ -2,12 +2,11 @@
 // are never lost or changed.
 //
 // - Damage at the very end comes from a power cut. That part is cut off, and reported.
-// - If complete batches follow the damage, acknowledged writes may be lost, so the node does not
-//   start.
+// - If complete batches follow the damage, acknowledged writes may be lost, so the log has a gap.
 import { beforeAll, describe, expect, test } from "vitest";
 import type { WalRecord } from "../../../../storage-node/engine/engine.ts";
 import { openDiskEngine } from "../../../../storage-node/engine/disk-engine.ts";
-import { DamagedLogError, recover, type Recovered } from "../../../../storage-node/engine/wal/recovery.ts";
+import { readLog, type Recovered } from "../../../../storage-node/engine/wal/recovery.ts";
 import { readBatch } from "../../../../storage-node/engine/wal/format.ts";
 import { SimulatedFiles } from "../../../support/engine/files.ts";
 import { removeDirectory, Reports, SMALL_LIMITS, temporaryDirectory } from "../../../support/engine/harness.ts";
@@ -76,7 +75,7 @@ async function replay(
   const said: string[] = [];
   let nowMs = 0;
   const now = (): number => (nowMs += 600); // the time that each segment takes
-  const recovered = await recover({ files, directory, from, replay: take, log: (message) => said.push(message), now });
+  const recovered = await readLog({ files, directory, from, replay: take, log: (message) => said.push(message), now });
   return { ...recovered, replayed, said };
 }
 
@@ -91,6 +90,11 @@ function lastUsed(): Written {
   return used;
 }
 
+/** The result if these records are lost. Each batch has one. */
+function without(from: number, count: number): object {
+  return { gaps: [{ from, to: from + count }], replayed: records.toSpliced(from, count), position: records.length };
+}
+
 describe("recovery", () => {
   test("an undamaged log is replayed completely", async () => {
     expect(segments.filter(({ batches }) => batches.length > 0).length).toBeGreaterThan(2);
@@ -99,6 +103,7 @@ describe("recovery", () => {
     expect(recovered.said[0]).toMatch(/^replaying the log: 2 of \d+ segments, \d+ records$/);
     expect(recovered).toMatchObject({
       tailCut: false,
+      gaps: [],
       position: records.length,
       records: records.length,
       batch: records.length,
@@ -111,11 +116,11 @@ describe("recovery", () => {
       const recovered = await replay(whole().set(last.path, last.bytes.subarray(0, length)));
       const lost = last.batches.filter(({ end }) => end > length);
       expect(recovered.replayed, `cut at ${length}`).toEqual(records.slice(0, lost[0]?.position ?? records.length));
-      expect(recovered.tailCut, `cut at ${length}`).toBe(true);
+      expect(recovered, `cut at ${length}`).toMatchObject({ tailCut: true, gaps: [] });
     }
   });
 
-  test("a changed byte in the last batch cuts that batch off, and one in an earlier batch stops the node", async () => {
+  test("a changed byte in the last batch cuts that batch off, and one in an earlier batch is a gap", async () => {
     const last = lastUsed();
     for (let at = 0; at < last.end + 32; at++) {
       const bytes = Buffer.from(last.bytes);
@@ -123,38 +128,38 @@ describe("recovery", () => {
       const hit = last.batches.findIndex(({ end }) => at < end);
       const damaged = replay(whole().set(last.path, bytes));
       if (hit >= 0 && hit < last.batches.length - 1) {
-        await expect(damaged, `byte ${at}`).rejects.toThrow(DamagedLogError);
+        expect(await damaged, `byte ${at}`).toMatchObject(without(last.batches[hit]!.position, 1));
         continue;
       }
       const recovered = await damaged;
       expect(recovered.replayed, `byte ${at}`).toEqual(
         records.slice(0, hit < 0 ? records.length : last.batches[hit]?.position),
       );
-      expect(recovered.tailCut, `byte ${at}`).toBe(true);
+      expect(recovered, `byte ${at}`).toMatchObject({ tailCut: true, gaps: [] });
     }
   });
 
-  test("a changed byte in the first segment stops the node, because later segments follow", async () => {
+  test("a changed byte in the first segment is a gap, because later segments follow", async () => {
     const [first] = segments;
     if (!first) throw new Error("the log has no segments");
     for (let at = 0; at < first.end + 32; at++) {
       const bytes = Buffer.from(first.bytes);
       bytes[at] = (bytes[at] ?? 0) ^ 0x55;
       const damaged = replay(whole().set(first.path, bytes));
-      if (at < first.end)
-        await expect(damaged, `byte ${at}`).rejects.toThrow(/corrupt.*the other replicas have the data/s);
+      const hit = first.batches.find(({ end }) => at < end);
+      if (hit) expect(await damaged, `byte ${at}`).toMatchObject(without(hit.position, 1));
       // Only the end mark is damaged. Nothing is missing, because the next segment has the next
       // batch.
-      else expect((await damaged).replayed, `byte ${at}`).toEqual(records);
+      else expect(await damaged, `byte ${at}`).toMatchObject({ replayed: records, gaps: [] });
     }
   });
 
-  test("a missing segment stops the node", async () => {
+  test("a missing segment is a gap", async () => {
     const middle = segments[1];
     if (!middle) throw new Error("the log has only one segment");
     const rest = whole();
     rest.delete(middle.path);
-    await expect(replay(rest)).rejects.toThrow(/is missing or damaged, but batch \d+ follows/);
+    expect(await replay(rest)).toMatchObject(without(middle.batches[0]!.position, middle.batches.length));
   });
 
   test("old batches in a reused file are never replayed", async () => {
