@@ -19,7 +19,7 @@ import { monotonicMs, wallClockMs } from "../shared/process/clock.ts";
 import { openFilesMax } from "../shared/process/system-limits.ts";
 import { PROMETHEUS_CONTENT_TYPE } from "../shared/metrics/prometheus-text.ts";
 import { nodeMetricsText } from "./metrics.ts";
-import type { NodeServer } from "./server.ts";
+import type { RunningNode } from "./server.ts";
 
 const HELLO_MS = 1_000;
 const LEADER_CACHED_MS = 1_000;
@@ -49,7 +49,7 @@ interface NodeHttp {
 
 /** What the answers are made of. */
 interface Sources {
-  readonly node: NodeServer;
+  readonly node: RunningNode;
   readonly dataDirectory: string;
   readonly authenticator: HttpAuthenticator;
   readonly tlsFiles: TlsFiles | undefined;
@@ -58,7 +58,7 @@ interface Sources {
 }
 
 /** @throws an error of the system if the port is not available */
-export async function startHttp(node: NodeServer, options: HttpOptions): Promise<NodeHttp> {
+export async function startHttp(node: RunningNode, options: HttpOptions): Promise<NodeHttp> {
   const { host, port, health, advertise, dataDirectory, security, log } = options;
   const names = advertise ? [host, advertise.host] : [host];
   const authenticator = new HttpAuthenticator({ tokens: security.tokens, names, log });
@@ -90,7 +90,7 @@ export async function startHttp(node: NodeServer, options: HttpOptions): Promise
   };
 }
 
-function leaderFinder(node: NodeServer, { credentials }: Security): () => Promise<string | undefined> {
+function leaderFinder(node: RunningNode, { credentials }: Security): () => Promise<string | undefined> {
   const scheme = credentials.tls === undefined ? "http" : "https";
   let known: { readonly leader: string; readonly url: string | undefined; readonly at: number } | undefined;
   return async () => {

@@ -18,6 +18,7 @@ import type { NodeState, NodeStatus, OperationStatus } from "../../../shared/pro
 import type { NodeId } from "../../../shared/model/record.ts";
 import { parseAddress } from "../../../shared/model/address.ts";
 import { readClusterFile } from "../../../shared/client/connection/cluster-file.ts";
+import type { Unopened } from "../../../shared/protocol/node-messages.ts";
 import type { Notices } from "../../shell/io/options.ts";
 import { RestartBackoff } from "./child-process.ts";
 import { logFileOf, refuseCopy } from "../connect.ts";
@@ -39,6 +40,7 @@ const RETRIES = { pauseMs: RETRY_MS, attemptsMax: RETRIES_MAX + 1 };
 const TAKEOVER_ATTEMPTS_MAX = 20;
 const ADD_TIMEOUT_MS = 10_000;
 const DECISION_MS_MAX = 10_000;
+const HEALS_IF_COVERED = 'It heals if the other nodes are intact. Otherwise see "A damaged log" in docs/failures.md.';
 
 export interface ReadyCluster {
   readonly coordinator: StartedCoordinator;
@@ -104,14 +106,16 @@ export class LocalCluster {
     const embedded = isEmbedded(UP_DIRECTORY);
     const starting = this.#nodes.start(count, embedded);
     preloadHttp(this.#flags);
-    const nodes = await starting.catch((error: unknown) => {
+    const started = await starting.catch((error: unknown) => {
       throw known?.copied ? damagedCopy(UP_DIRECTORY, error as Error) : error;
     });
+    const nodes = await this.#withoutDamaged(started);
     const coordinator = await this.#startCoordinator(
-      (known ? nodes : await this.#inCluster(nodes)).map(({ address }) => address),
+      (known ? started : await this.#inCluster(nodes)).map(({ address }) => address),
     );
-    const present = embedded ? await this.#serveEmbedded(nodes, progress) : await this.#addMissing(nodes);
-    if (count !== undefined) checkRegrowth(count, nodes, present);
+    const served = embedded ? await this.#serveEmbedded(nodes, progress) : await this.#addMissing(nodes);
+    const present = started.filter((node) => served.includes(node) || !nodes.includes(node));
+    if (count !== undefined) checkRegrowth(count, started, present);
     const redis = await this.#startRedis();
     const partner = this.#startPartner();
     if (this.#flags.background) await partner; // from now on, any process may die
@@ -249,6 +253,20 @@ export class LocalCluster {
 
   // Nodes.
 
+  /** Leaves out those that cannot open their directory. They heal and join by themselves (N13). */
+  async #withoutDamaged(nodes: readonly LocalNode[]): Promise<readonly LocalNode[]> {
+    const found: LocalNode[] = [];
+    for (const node of nodes) {
+      const unopened = await this.#openSession(node.address).then(
+        (session) => session.close(),
+        (error: KvError) => error.details["unopened"] as Unopened | undefined,
+      );
+      if (!unopened) found.push(node);
+      else this.#warn(`Node ${node.id} is damaged: ${unopened.text}. ${HEALS_IF_COVERED}`);
+    }
+    return found;
+  }
+
   /** A first start may be killed after its first node has the cluster's id, but no file has. */
   async #inCluster(nodes: readonly LocalNode[]): Promise<readonly LocalNode[]> {
     const found: LocalNode[] = [];
@@ -283,7 +301,9 @@ export class LocalCluster {
       await this.#nodes.stop(id);
     }
     for (const { id } of members) {
-      const command = nodes.some((node) => node.id === id) ? undefined : this.#nodes.startCommand(id);
+      const command = [...nodes, ...this.#nodes.running].some((node) => node.id === id)
+        ? undefined
+        : this.#nodes.startCommand(id);
       if (command !== undefined)
         this.#warn(
           `The data of node ${id} is missing: there is no ${path.join(UP_DIRECTORY, id)}. ` +

@@ -17,7 +17,6 @@ import { type Scrubbed, scrubNow } from "./scrubs.ts";
 const CHECK_MS = 500;
 /** Longer than a healing node is missing from the members, between its removal and its return. */
 const SETTLED_MS = 3_000;
-const ORDER_TIMEOUT_MS = 2_000;
 /** Each attempt makes the other nodes read their whole tables. */
 const BACKOFF_MS = { min: 1_000, max: 600_000 };
 /** Addresses that a healing node keeps, in case the leader changes. */
@@ -101,7 +100,7 @@ export class Healing {
     }
     if (timers.now - this.#settled.since < SETTLED_MS) return undefined;
     const candidates = this.#ordered && damaged.includes(this.#ordered) ? [this.#ordered] : damaged;
-    return candidates.find((peer) => peer.up && this.#obstacle(peer, []) === undefined);
+    return candidates.find((peer) => (peer.up || peer.isUnopened) && this.#obstacle(peer, []) === undefined);
   }
 
   /** @returns why the node has not taken the order */
@@ -119,8 +118,8 @@ export class Healing {
     const seeds = [leading.address, ...others.map(({ member }) => member.address)].slice(0, SEEDS_MAX);
     const { address, weight } = peer.member;
     this.#ordered = peer;
-    const result = yield* wait(peer.ask({ op: "heal", slots, stamps, address, weight, seeds }, ORDER_TIMEOUT_MS));
-    if (result.status === "error") return `it has not begun yet: ${result.message}`;
+    const result = yield* peers.orderToHeal(peer, { op: "heal", slots, stamps, address, weight, seeds });
+    if (result.status === "error") return `it has not begun yet: ${String(result.message)}`;
     this.#notice(`node ${peer.id} starts empty, and copies everything from the other replicas`);
     return undefined;
   }
@@ -139,6 +138,8 @@ export class Healing {
       return "It heals once its disk has room for a second copy";
     const isNeeded = (id: NodeId): boolean => slots.some(({ members }) => members.includes(id));
     const silent = peers.all().find((other) => other !== peer && !other.up && isNeeded(other.id));
+    if (silent?.isUnopened)
+      return `It keeps its files, because node ${silent.id} is damaged, too. See "A damaged log" in docs/failures.md`;
     if (silent) return `It heals once node ${silent.id} is back or replaced`;
     // The node also gives up its vote.
     const votes = state.voters.filter(({ id }) => id !== peer.id && this.#voterAnswers(id));

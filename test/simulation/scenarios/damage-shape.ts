@@ -30,7 +30,7 @@ export function rotting(random: Random): Scenario {
     standbys: between(random, 0, 1),
     changes: between(random, 0, 1),
     changeKinds: ["addnode"],
-    faults: ["damage disks", "damage disks", ...others.filter(() => chance(random, 0.3))],
+    faults: ["damage disks", "damage disks", "damage a log", ...others.filter(() => chance(random, 0.3))],
     faultEveryMs: pick(random, [1_000, 2_500]),
     downMsMax: 3_000,
   };

@@ -50,3 +50,21 @@ function keysIn(disk: MemoryDisk, slot: number): string[] {
   const entries = disk.control.slots[slot]?.role === "member" ? disk.slot(slot).page({ from: "" }, Infinity) : [];
   return entries.map(({ key }) => key);
 }
+
+/** A node finds its log damaged at a restart, also while slots are moving. */
+export function damageLog(world: World, random: Random): void {
+  const state = world.leader?.core?.state;
+  const hasCopies = state?.slots.every(({ members }) => members.length >= 3) === true;
+  if (!hasCopies || world.rejoining.size > 0 || damagedNodes(world).length > 0) return;
+  restartWithDamagedLog(world, pick(random, state.members)?.address ?? "");
+}
+
+export function restartWithDamagedLog(world: World, address: string): void {
+  const node = world.nodes.get(address);
+  if (!node?.process.up) return;
+  world.crashNode(address);
+  world.trace(`the disk of ${address} damages its log`);
+  node.disk.isLogDamaged = true;
+  node.disk.damage.hasRoom = true;
+  world.startNode(address);
+}

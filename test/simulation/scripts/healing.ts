@@ -1,5 +1,5 @@
 // Scripted scenarios for the healing of damaged nodes (N13).
-import { damage } from "../scenarios/damage.ts";
+import { damage, restartWithDamagedLog } from "../scenarios/damage.ts";
 import { A, B, C, KEY, type ScriptedCluster, type Scripts, step, writes } from "./script.ts";
 
 /** Damages a slot other than that of `KEY`, and lets the node find that. */
@@ -22,7 +22,7 @@ function violationIn({ world }: ScriptedCluster, durationMs: number): string {
 }
 
 /** C has missed the latest write, and B's copy of it is damaged. So A has the last intact one. */
-function damageLastCopy(cluster: ScriptedCluster, isKnown: boolean): unknown {
+function damageLastCopy(cluster: ScriptedCluster, isKnown: boolean, inLog = false): unknown {
   cluster.put("old");
   cluster.drop(writes({ to: [C], value: "new" }));
   cluster.put("new");
@@ -31,15 +31,18 @@ function damageLastCopy(cluster: ScriptedCluster, isKnown: boolean): unknown {
   const { disk } = cluster.node(B);
   damage(disk, cluster.slotOf(KEY), [KEY], true);
   if (isKnown) disk.damage.findAll();
-  damageOtherSlot(cluster, A);
+  if (inLog) restartWithDamagedLog(cluster.world, A);
+  else damageOtherSlot(cluster, A);
   const violation = violationIn(cluster, 15_000);
-  return violation === "none" ? cluster.get() : violation;
+  return violation === "none" && !inLog ? cluster.get() : violation;
 }
 
 export const HEALING_SCRIPTS: Scripts = {
   N13: { run: (cluster) => damageLastCopy(cluster, true), withRule: "new", withoutRule: "N13" },
 
   "N13-scrub": { run: (cluster) => damageLastCopy(cluster, false), withRule: "new", withoutRule: "N13" },
+
+  "N13-log": { run: (cluster) => damageLastCopy(cluster, false, true), withRule: "none", withoutRule: "N13" },
 
   // The order is stuck on a connection that the leader has given up.
   "N13-late": {
