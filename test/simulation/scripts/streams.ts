@@ -6,7 +6,7 @@ import { sleep } from "../workloads/application.ts";
 import { libraryClient } from "../workloads/library-client.ts";
 import { Process } from "../world/process.ts";
 import { CLIENT, failure, outcomeOf, withClient } from "./client-library.ts";
-import { A, expirySweep, FIRST, KEY, type Script, type ScriptedCluster, type Scripts, writes } from "./script.ts";
+import { A, C, expirySweep, FIRST, KEY, type Script, type ScriptedCluster, type Scripts, writes } from "./script.ts";
 
 const STREAM = "chat";
 
@@ -105,6 +105,7 @@ export const STREAM_SCRIPTS: Scripts = {
         cluster.drop(writes({ to: [A], key: messageKey(STREAM, 1) }));
         await kv.stream(STREAM).delete();
         await sleep(100);
+        cluster.world.crashNode(C); // so that A is one of the two that list
         return (await kv.stream(STREAM).add("new")).id;
       });
     },
