@@ -3,7 +3,7 @@
 
 import { execFile } from "node:child_process";
 import { randomFill } from "node:crypto";
-import { close, constants, fdatasync, fdatasyncSync, open, write, writeSync } from "node:fs";
+import { type BigIntStatsFs, close, constants, fdatasync, fdatasyncSync, open, write, writeSync } from "node:fs";
 import { mkdir, readdir, readFile, stat, statfs } from "node:fs/promises";
 import { constants as osConstants } from "node:os";
 import { promisify } from "node:util";
@@ -36,9 +36,9 @@ export interface FileLayer {
   syncDirectory(directory: string): Promise<void>;
   /** Identifies a file by device and inode. Undefined if there is no such file. */
   identity(path: string): Promise<string | undefined>;
-  /** Space that this process can use on the directory's file system. */
+  /** Space that this process can use on the directory's file system. Infinity if it has no size. */
   freeBytes(directory: string): Promise<number>;
-  /** Size of the directory's file system. */
+  /** Size of the directory's file system. Infinity if it reports none. */
   volumeBytes(directory: string): Promise<number>;
 }
 
@@ -106,15 +106,18 @@ export const realFiles: FileLayer = {
       throw error;
     }
   },
-  async freeBytes(directory) {
-    const volume = await statfs(directory);
-    return volume.bavail * (await fragmentBytes(directory, volume));
-  },
-  async volumeBytes(directory) {
-    const volume = await statfs(directory);
-    return volume.blocks * (await fragmentBytes(directory, volume));
-  },
+  freeBytes: (directory) => bytesOf("bavail", directory),
+  volumeBytes: (directory) => bytesOf("blocks", directory),
 };
+
+/** ramfs, a tmpfs without a limit and many FUSE file systems report 0 blocks, of which 0 are free. */
+async function bytesOf(count: "bavail" | "blocks", directory: string): Promise<number> {
+  // Without `bigint`, Bun 1.3 cuts the counts to signed 32 bits, so 8 TiB are negative.
+  const volume: BigIntStatsFs & { frsize?: bigint } = await statfs(directory, { bigint: true });
+  if (Number(volume.blocks) === 0) return Infinity;
+  const sizes = { bsize: Number(volume.bsize), frsize: Number(volume.frsize ?? 0) };
+  return Number(volume[count]) * (await fragmentBytes(directory, sizes));
+}
 
 /** The size of a block in Linux's page cache. */
 const PAGE_BYTES = 4096;
