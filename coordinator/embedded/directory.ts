@@ -8,6 +8,7 @@ import { existsSync, readdirSync, realpathSync, rmSync, writeFileSync } from "no
 import path from "node:path";
 import { readClusterFile } from "../../shared/client/connection/cluster-file.ts";
 import { KvError } from "../../shared/errors.ts";
+import { withChecksum } from "../../shared/process/checked-json.ts";
 import { type ClusterFile, decodeState } from "../../shared/model/cluster-state.ts";
 import type { ClusterId, NodeId } from "../../shared/model/record.ts";
 import { EMBEDDED_NODE } from "../../shared/net/inside.ts";
@@ -119,7 +120,7 @@ export class StoreDirectory implements Home {
     // Other addresses are from `up`, or from release 3b11b5fd.
     if (known?.cluster !== cluster || known.addresses.join() !== EMBEDDED_NODE)
       replaceClusterFile(this.clusterFile, { format: 1, cluster, addresses: [EMBEDDED_NODE] });
-    if (address !== undefined) replaceFile(portFile, { format: 1, address });
+    if (address !== undefined) replaceFile(portFile, withChecksum({ format: 1, address }));
   }
 
   recordPosition(engine: PositionSource): void {

@@ -6,13 +6,14 @@
 // Both are replaced atomically. If the cluster file cannot be written, the coordinator keeps
 // running and retries every second. A vote is different: it only counts once it is durable.
 //
-// A file that is deleted while the coordinator runs is written again, or the next start would not
-// know that there is a cluster. A deleted directory is not recreated.
+// Both have a checksum. A file that is deleted or damaged while the coordinator runs is written
+// again, or the next start would not know its cluster. A deleted directory is not recreated.
 
-import { accessSync, constants, existsSync, linkSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
-import { stat } from "node:fs/promises";
+import { accessSync, constants, existsSync, linkSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { readFile, stat } from "node:fs/promises";
 import path from "node:path";
 import { readClusterFile, readJson } from "../../shared/client/connection/cluster-file.ts";
+import { checkedFields, withChecksum } from "../../shared/process/checked-json.ts";
 import type { ClusterFile } from "../../shared/model/cluster-state.ts";
 import { KvError } from "../../shared/errors.ts";
 import { DirectoryInUseError, LOCK_FILE, lockDirectory } from "../../shared/process/directory-lock.ts";
@@ -23,7 +24,7 @@ import type { LocalVoterFile } from "../core/election/local-voter.ts";
 
 /** Coordinators that can share one cluster file. */
 const VOTER_FILES_MAX = 16;
-/** How often to check that the files still exist. */
+/** How often to check that the files are intact. */
 const CHECK_MS = 1_000;
 
 /** Alternative advice for the error message. */
@@ -80,6 +81,15 @@ async function exists(file: string): Promise<boolean> {
   }
 }
 
+/** False also if it is missing or cannot be read. */
+function isDamaged(file: string): boolean {
+  try {
+    return checkedFields(readFileSync(file, "utf8")) === undefined;
+  } catch {
+    return false;
+  }
+}
+
 export class CoordinatorFiles {
   readonly #clusterFile: string;
   /** Undefined if none could be locked. Then this coordinator does not vote. */
@@ -99,7 +109,7 @@ export class CoordinatorFiles {
     this.#warn = warn;
   }
 
-  /** @param warn Called when a file cannot be written, and again when it can. */
+  /** @param warn Called when a file is damaged or cannot be written, and again when it can. */
   static async open(clusterFile: string, warn: (text: string) => void): Promise<CoordinatorFiles> {
     const voterFile = await claimVoterFile(clusterFile).catch((error: Error) => {
       if (error instanceof DirectoryInUseError) throw error;
@@ -112,13 +122,14 @@ export class CoordinatorFiles {
   }
 
   #checkLater(): void {
-    this.#check = setTimeout(() => void this.#writeMissing().then(() => this.#closed || this.#checkLater()), CHECK_MS);
+    this.#check = setTimeout(() => void this.#rewriteLost().then(() => this.#closed || this.#checkLater()), CHECK_MS);
   }
 
-  /** Rewrites files that were deleted, or whose last write failed. */
-  async #writeMissing(): Promise<void> {
+  /** Rewrites files that were deleted or damaged, or whose last write failed. */
+  async #rewriteLost(): Promise<void> {
     if (!(await exists(path.dirname(this.#clusterFile)))) return;
-    if (this.#cluster && (this.#clusterFailed || !(await exists(this.#clusterFile)))) this.saveCluster(this.#cluster);
+    if (this.#cluster && (this.#clusterFailed || (await this.#isLost(this.#clusterFile))))
+      this.saveCluster(this.#cluster);
     const claimed = this.#voterFile;
     if (!claimed || !this.#voter) return;
     // Without the lock, another coordinator would use the same vote (V2).
@@ -129,7 +140,18 @@ export class CoordinatorFiles {
         return undefined;
       });
     }
-    if (!(await exists(claimed.file))) this.saveVoter(this.#voter);
+    if (this.#voterFailed || (await this.#isLost(claimed.file))) this.saveVoter(this.#voter);
+  }
+
+  /** Other content is no damage, because coordinators can share a cluster file. */
+  async #isLost(file: string): Promise<boolean> {
+    try {
+      if (checkedFields(await readFile(file, "utf8"))) return false;
+    } catch (error) {
+      return ["ENOENT", "EIO"].includes((error as NodeJS.ErrnoException).code ?? "");
+    }
+    this.#warn(`${file} is damaged, so this coordinator writes it again. Check its disk`);
+    return true;
   }
 
   /** @throws KvError as `readClusterFile` does */
@@ -140,10 +162,14 @@ export class CoordinatorFiles {
 
   /**
    * Returns this coordinator's vote, unless it belongs to an earlier cluster: then it would refuse
-   * everything in this one.
-   * @throws KvError as `readClusterFile` does
+   * everything in this one. A damaged vote is lost, like a deleted one: the next has a new id (V8).
+   * @throws KvError if the file is too new, or cannot be read
    */
   readVoter(cluster: ClusterId | undefined): LocalVoterFile | undefined {
+    if (this.#voterFile && isDamaged(this.#voterFile.file)) {
+      this.#warn(`${this.#voterFile.file} is damaged, so this coordinator starts without its vote. Check its disk`);
+      return undefined;
+    }
     const found = this.#voterFile && (readJson(this.#voterFile.file) as LocalVoterFile | undefined);
     this.#voter = found?.cluster === cluster ? found : undefined;
     return this.#voter;
@@ -155,7 +181,7 @@ export class CoordinatorFiles {
     this.#voter = record;
     const { file } = this.#voterFile;
     try {
-      writeDurably(file, record, (written) => renameFileBlocking(written, file));
+      writeDurably(file, withChecksum(record), (written) => renameFileBlocking(written, file));
     } catch (error) {
       if (!this.#voterFailed)
         this.#warn(`This coordinator cannot vote until ${file} can be written: ${(error as Error).message}`);
@@ -176,7 +202,7 @@ export class CoordinatorFiles {
     const file = this.#clusterFile;
     this.#cluster = content;
     try {
-      writeDurably(file, content, (written) => installClusterFile(written, file, content.cluster));
+      writeDurably(file, withChecksum(content), (written) => installClusterFile(written, file, content.cluster));
     } catch (error) {
       if (isNew && error instanceof OtherClusterError) throw error;
       const join = content.addresses.map((address) => ` --join ${address}`).join("");
@@ -193,14 +219,14 @@ export class CoordinatorFiles {
   async close(): Promise<void> {
     this.#closed = true;
     clearTimeout(this.#check);
-    await this.#writeMissing();
+    await this.#rewriteLost();
     await this.#voterFile?.release();
   }
 }
 
 /** Overwrites even the file of another cluster. */
 export function replaceClusterFile(file: string, content: ClusterFile): void {
-  replaceFile(file, content);
+  replaceFile(file, withChecksum(content));
 }
 
 /** Writes JSON atomically and durably. */
@@ -216,7 +242,7 @@ function installClusterFile(written: string, file: string, cluster: ClusterId): 
     linkSync(written, file); // unlike a rename, this fails if the file exists
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== "EEXIST") throw error;
-    if (readClusterFile(file)?.cluster !== cluster)
+    if (!isDamaged(file) && readClusterFile(file)?.cluster !== cluster)
       throw new OtherClusterError("another coordinator has just created a cluster with this file");
     renameFileBlocking(written, file);
   }

@@ -21,7 +21,14 @@ import { replaceClusterFile } from "../../server/state-files.ts";
 /** Names of the directories with data of storage nodes. @throws Error if one cannot be read */
 export function nodesWithData(directory: string): string[] {
   if (!exists(directory)) return [];
-  return readdirSync(directory).filter((name) => exists(formatFile(directory, name)));
+  return readdirSync(directory).filter(
+    (name) => exists(formatFile(directory, name)) || hasLog(path.join(directory, name)),
+  );
+}
+
+/** A node that has lost its format file still has to start, or it cannot heal. */
+function hasLog(node: string): boolean {
+  return exists(path.join(node, "table")) && readdirSync(node).some((name) => name.startsWith("log-"));
 }
 
 /** Unlike `existsSync`, this does not mistake an unreadable directory for a missing one. */

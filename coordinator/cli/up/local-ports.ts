@@ -4,14 +4,14 @@
 // again. A port that another program has taken is replaced by a free one, unless the user named it.
 
 import { once } from "node:events";
-import { renameSync, writeFileSync } from "node:fs";
+import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import path from "node:path";
 import { DEFAULT_PORT, UP_DIRECTORY } from "../../../shared/client/connection/default-cluster.ts";
 import { KvError } from "../../../shared/errors.ts";
+import { checkedFields, withChecksum } from "../../../shared/process/checked-json.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { hasHiddenListener } from "../../../shared/net/hidden-listener.ts";
-import { fieldsInFile } from "../../../shared/process/data-directory.ts";
 import { DEFAULT_HTTP_PORT, type Seat } from "../flags.ts";
 
 export interface Ports {
@@ -45,15 +45,20 @@ export function rememberPorts(owner: PortOwner, ports: Partial<Ports>): void {
   const changed = { ...known[owner], ...JSON.parse(JSON.stringify(ports)) } as Partial<Ports>;
   if (JSON.stringify(changed) === JSON.stringify(known[owner])) return;
   try {
-    writeFileSync(`${FILE}.new`, `${JSON.stringify({ ...known, [owner]: changed })}\n`, { mode: 0o600 });
+    writeFileSync(`${FILE}.new`, `${JSON.stringify(withChecksum({ ...known, [owner]: changed }))}\n`, { mode: 0o600 });
     renameSync(`${FILE}.new`, FILE);
   } catch {
     // The log and the voters report a disk that is full.
   }
 }
 
+/** None if the file is missing or damaged, which means the usual ports. */
 function readPorts(): Partial<Record<PortOwner, Partial<Ports>>> {
-  return fieldsInFile(FILE) as ReturnType<typeof readPorts>; // missing or damaged: the usual ports
+  try {
+    return (checkedFields(readFileSync(FILE, "utf8")) ?? {}) as ReturnType<typeof readPorts>;
+  } catch {
+    return {};
+  }
 }
 
 /** The first free port of `first`, 100 above, 200 above, … */

@@ -3,10 +3,11 @@
 
 import { readFileSync } from "node:fs";
 import path from "node:path";
+import { checkedFields } from "../../process/checked-json.ts";
 import type { ClusterFile } from "../../model/cluster-state.ts";
 import { KvError } from "../../errors.ts";
 import { isEmbeddedAddress } from "../../model/embedded-address.ts";
-import { PORT_FILE } from "../../process/data-directory.ts";
+import { PORT_FILE, storeDirectory } from "../../process/data-directory.ts";
 
 /** Returns undefined if there is no such file. @throws KvError if it is damaged, or too new */
 export function readJson(file: string): Readonly<Record<string, unknown>> | undefined {
@@ -18,25 +19,23 @@ export function readJson(file: string): Readonly<Record<string, unknown>> | unde
     if (code === "ENOENT") return undefined;
     throw new KvError("BAD_REQUEST", `${file} cannot be read: ${message}`);
   }
-  let parsed: unknown;
-  try {
-    parsed = JSON.parse(text);
-  } catch {
-    throw damaged(file);
-  }
-  if (typeof parsed !== "object" || parsed === null || Array.isArray(parsed)) throw damaged(file);
-  const { format } = parsed as { readonly format?: unknown };
+  const fields = checkedFields(text);
+  if (!fields) throw damaged(file);
+  const { format } = fields;
   if (typeof format === "number" && format > 1)
     throw new KvError(
       "UNSUPPORTED_PROTOCOL",
       `${file} was written by a newer version of Holdfast (format ${format}): upgrade this one`,
     );
   if (format !== 1) throw damaged(file);
-  return parsed as Readonly<Record<string, unknown>>;
+  return fields;
 }
 
 function damaged(file: string): KvError {
-  return new KvError("BAD_REQUEST", `${file} is damaged; move it away and start with --join host:port of any node`);
+  const directory = path.dirname(path.resolve(file));
+  const isLocal = directory === storeDirectory(path.dirname(directory));
+  const start = isLocal ? "restart the local cluster or the application" : "start with --join host:port of any node";
+  return new KvError("BAD_REQUEST", `${file} is damaged; move it away and ${start}`);
 }
 
 /** @throws KvError if the file is damaged, or too new */

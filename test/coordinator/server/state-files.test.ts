@@ -67,7 +67,7 @@ test("if the voter record cannot be written, that is reported, and it is written
   expect(existsSync(voter)).toBe(false);
   rmSync(obstacle(voter), { recursive: true });
   expect(files.saveVoter(record)).toBe(true);
-  expect(JSON.parse(readFileSync(voter, "utf8"))).toEqual(record);
+  expect(JSON.parse(readFileSync(voter, "utf8"))).toEqual({ ...record, checksum: expect.any(String) });
   expect(warnings).toEqual([expect.stringContaining("cannot vote"), expect.stringContaining("can vote again")]);
 });
 
@@ -91,6 +91,25 @@ test.each(["the next check", "the end"])("deleted files are written again at %s"
   // The lock is restored, too, so that no other coordinator can use this vote.
   expect(next.readVoter("a" as ClusterId)).toEqual(when === "the end" ? record : undefined);
   await next.close();
+});
+
+test("no flipped bit of a vote is believed, but a vote of 0.6.0 is, which has no checksum", () => {
+  const record: LocalVoterFile = { format: 1, seat: "coordinator:1", cluster: "a" as ClusterId };
+  files.saveVoter(record);
+  const bytes = readFileSync(`${file}.voter`);
+  for (let bit = 0; bit < 8 * bytes.length; bit++) {
+    writeFileSync(`${file}.voter`, bytes.with(bit >> 3, bytes[bit >> 3]! ^ (1 << (bit % 8))), { flag: "r+" });
+    expect(files.readVoter(record.cluster), `bit ${bit}`).toBeUndefined();
+  }
+  writeFileSync(`${file}.voter`, JSON.stringify(record));
+  expect(files.readVoter(record.cluster)).toEqual(record);
+});
+
+test("a running coordinator reports a damaged file, and writes it again", async () => {
+  files.saveCluster(content("a"), true);
+  writeFileSync(file, readFileSync(file, "utf8").replace(":5001", ":5003"));
+  await expect.poll(() => warnings).toEqual([expect.stringContaining("cluster.json is damaged")]);
+  expect(readClusterFile(file)).toEqual(content("a"));
 });
 
 test("a deleted directory is not recreated", async () => {
