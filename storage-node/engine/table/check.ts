@@ -100,9 +100,14 @@ export class TableCheck {
     let isBroken = false as boolean;
     this.#free = new PageSet();
     const hole = yield* this.#read("free", {}, (item) => {
-      const runs = runsIn(item, this.#table.snapshot());
+      const snapshot = this.#table.snapshot();
+      const runs = runsIn(item, snapshot);
       isBroken ||= !runs;
-      for (const run of runs ?? []) free.add(run);
+      for (const run of runs ?? []) {
+        // A page that is listed twice can be allocated twice. Only a commit moves it to another record.
+        isBroken ||= snapshot.txn === since && free.countIn(run) > 0;
+        free.add(run);
+      }
       return 64 * (runs?.length ?? 0);
     });
     [this.#free, this.#freeSince] = [free, since];
