@@ -165,11 +165,11 @@ export class ClusterProcess {
    * Starts a new node, or restarts one with its port and data. Does not add it to the cluster.
    * @param wrapper A command that runs the node, such as strace
    */
-  async startNode(id: string, wrapper: readonly string[] = []): Promise<void> {
+  async startNode(id: string, wrapper: readonly string[] = [], flags: readonly string[] = []): Promise<void> {
     const port = this.#nodes.get(id)?.port ?? (await freePort());
     const zone = this.zoneOf(id);
     const args = [String(port), "--data-dir", id, "--id", id, ...(zone === undefined ? [] : ["--zone", zone])];
-    const process = startProgram("node_server", args, this.folder, wrapper, this.build);
+    const process = startProgram("node_server", [...args, ...flags], this.folder, wrapper, this.build);
     this.#nodes.set(id, { port, process });
     await process.ready;
   }
