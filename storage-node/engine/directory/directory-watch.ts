@@ -1,6 +1,7 @@
 // Detects that the files of a running node were deleted, moved or replaced. The node could keep
 // writing to the open files, but the next start would not find them, and every acknowledged write
-// would be lost. Each check also reads the free space of the disk, for `status`.
+// would be lost. A deleted log alone is saved from memory (file-scrub.ts). Each check also reads
+// the free space of the disk, for `status`.
 //
 // It also detects that another process has taken the directory, after a user has deleted the record
 // of this one's lock (data-lock.ts). Two writers would destroy the table.
@@ -37,6 +38,8 @@ interface DirectoryWatchOptions {
   readonly checkMs: number;
   /** The log segments that recovery would need. */
   readonly logFiles: () => readonly string[];
+  /** Gets one of those that was deleted. Returns whether the engine can continue without it. */
+  readonly outlives: (name: string) => boolean;
   readonly lost: (error: LostFilesError) => void;
 }
 
@@ -66,7 +69,7 @@ export class DirectoryWatch {
   }
 
   async #check(): Promise<LostFilesError | undefined> {
-    const { files, directory, logFiles } = this.#options;
+    const { files, directory, logFiles, outlives } = this.#options;
     const seen = new Map<string, string>();
     for (const name of ["", TABLE_FILE, ...logFiles()]) {
       const known = this.#known.get(name);
@@ -74,6 +77,7 @@ export class DirectoryWatch {
       const found = await files.identity(join(directory, name)).catch(() => "?");
       const isGone = found === undefined || (found !== "?" && known !== undefined && found !== known);
       const isNeeded = name === "" || name === TABLE_FILE || logFiles().includes(name);
+      if (found === undefined && !this.#closed && logFiles().includes(name) && outlives(name)) continue;
       if (isGone && isNeeded) return new LostFilesError(directory, name);
       const identity = found === "?" ? known : found;
       if (identity !== undefined) seen.set(name, identity);

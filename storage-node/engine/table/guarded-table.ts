@@ -13,7 +13,7 @@ import { nextKey, type StoredRecord, type Version } from "../../../shared/model/
 import { type Body, LazyEntry, readBody, versionAt } from "../codec.ts";
 import type { EngineLimits, KeyRange, ListedEntry, WalkRange } from "../engine.ts";
 import { emptySummary, type MutableSummary } from "../slot-summary.ts";
-import { systemCode } from "../wal/files.ts";
+import { isIoError, systemCode } from "../wal/files.ts";
 import type { Damage } from "./damage.ts";
 import { DamagedReads, type FoundRecord } from "./damaged-reads.ts";
 import { STATE_FILE, TABLE_FILE } from "./files.ts";
@@ -54,6 +54,10 @@ export interface StoredState {
 /** LMDB's own codes for a page that is missing or of the wrong kind, and for what follows. */
 const CORRUPTION_CODES: readonly unknown[] = [-30_797, -30_796, -30_782, -30_779];
 
+function decodeCopy(bytes: Buffer): TableMeta | undefined {
+  return checksumOf(bytes) === undefined ? undefined : decodeMeta(bytes);
+}
+
 export class GuardedTable {
   readonly directory: string;
   readonly scrub: Scrub;
@@ -63,6 +67,8 @@ export class GuardedTable {
   indexed = true;
   /** Whether LMDB is writing a transaction to the disk. */
   isCommitting = false;
+  /** The last segment and batch of the log that it has. A checkpoint replaces the object. */
+  logged: Pick<TableMeta, "applied" | "batch"> = { applied: 0, batch: 0 };
   readonly #file: TableFile;
   readonly #reads: DamagedReads;
   /** Undefined before `connect`. It stays so if the table is frozen by then. */
@@ -70,6 +76,8 @@ export class GuardedTable {
   #snapshot: Snapshot | undefined;
   #runs: readonly number[] | undefined;
   #keepsFileOpen = false;
+  /** False while the copy of the state record is being written, and if that has failed. */
+  #hasStateCopy = true;
 
   constructor(directory: string, log: (message: string) => void) {
     this.directory = directory;
@@ -305,7 +313,17 @@ export class GuardedTable {
   /** The copy of the state record. Undefined if it is missing or damaged. */
   readStateCopy(): TableMeta | undefined {
     const bytes = this.#stateCopy();
-    return bytes && checksumOf(bytes) !== undefined ? decodeMeta(bytes) : undefined;
+    return bytes && decodeCopy(bytes);
+  }
+
+  /** @throws an error of the system that is no sign of damage */
+  hasLostStateCopy(): boolean {
+    try {
+      return this.#hasStateCopy && !decodeCopy(readFileSync(join(this.directory, STATE_FILE)));
+    } catch (error) {
+      if (systemCode(error) === "ENOENT" || isIoError(error)) return true;
+      throw error;
+    }
   }
 
   #stateCopy(): Buffer | undefined {
@@ -323,7 +341,11 @@ export class GuardedTable {
   async copyState(meta: TableMeta): Promise<void> {
     const bytes = encodeMeta(meta);
     if (this.#stateCopy()?.equals(bytes) === true) return;
-    await writeFile(join(this.directory, STATE_FILE), bytes, { mode: 0o600 }).catch(() => {});
+    this.#hasStateCopy = false;
+    await writeFile(join(this.directory, STATE_FILE), bytes, { mode: 0o600 }).then(
+      () => (this.#hasStateCopy = true),
+      () => {},
+    );
   }
 
   /**
@@ -345,9 +367,11 @@ export class GuardedTable {
       this.#snapshot = this.#runs = undefined;
     }
     lmdb.refresh();
+    for (const [slot] of commit.summaries ?? []) this.scrub.written(slot, this.logged.batch);
     if (!commit.meta) return true;
     this.scrub.forget((damage) => this.#isReplaced(damage));
     await this.copyState(commit.meta);
+    this.logged = { applied: commit.meta.applied, batch: commit.meta.batch };
     return true;
   }
 

@@ -3,7 +3,19 @@
 
 import { execFile } from "node:child_process";
 import { randomFill } from "node:crypto";
-import { type BigIntStatsFs, close, constants, fdatasync, fdatasyncSync, open, write, writeSync } from "node:fs";
+import {
+  type BigIntStatsFs,
+  close,
+  closeSync,
+  constants,
+  fdatasync,
+  fdatasyncSync,
+  open,
+  openSync,
+  readSync,
+  write,
+  writeSync,
+} from "node:fs";
 import { mkdir, readdir, readFile, stat, statfs } from "node:fs/promises";
 import { constants as osConstants } from "node:os";
 import { promisify } from "node:util";
@@ -26,6 +38,11 @@ export interface FileLayer {
   names(directory: string): Promise<string[]>;
   /** @throws an error with code ENOENT if there is no such file */
   read(path: string): Promise<Buffer>;
+  /**
+   * Blocks the process. Returns fewer bytes at the end of the file, and none if it is missing or the
+   * disk cannot read them. Without this function, a scrub covers only the table.
+   */
+  readonly readPart?: (path: string, offset: number, count: number) => Buffer;
   /** Opens a file for writing. `create` empties it, or creates it. */
   open(path: string, options: { readonly create: boolean }): Promise<DurableFile>;
   /** Atomic. Durable after `syncDirectory`. */
@@ -84,12 +101,27 @@ class RealFile implements DurableFile {
   }
 }
 
+function readPart(path: string, offset: number, count: number): Buffer {
+  let descriptor: number | undefined;
+  try {
+    descriptor = openSync(path, "r");
+    const bytes = Buffer.allocUnsafe(count);
+    return bytes.subarray(0, readSync(descriptor, bytes, 0, count, offset));
+  } catch (error) {
+    if (systemCode(error) === "ENOENT" || isIoError(error)) return Buffer.alloc(0);
+    throw error;
+  } finally {
+    if (descriptor !== undefined) closeSync(descriptor);
+  }
+}
+
 export const realFiles: FileLayer = {
   async makeDirectory(path) {
     await mkdir(path, { recursive: true });
   },
   names: (directory) => readdir(directory),
   read: (path) => readFile(path),
+  readPart,
   async open(path, { create }) {
     const flags = constants.O_WRONLY | (create ? constants.O_CREAT | constants.O_TRUNC : 0) | (dsync ?? 0);
     return new RealFile(await openFile(path, flags, 0o600));

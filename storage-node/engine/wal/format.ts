@@ -73,6 +73,17 @@ function checksum(bytes: Buffer, at: number, length: number): number {
   return length === 0 ? head : crc32(bytes.subarray(at + HEADER_BYTES, at + HEADER_BYTES + length), head);
 }
 
+/** For a reader that takes the payload in parts. Its CRC-32 continues `headerSum`, and must be `sum`. */
+export function peekBatch(
+  bytes: Buffer,
+  segment: number,
+): Readonly<Record<"number" | "length" | "headerSum" | "sum", number>> | undefined {
+  if (bytes.length < HEADER_BYTES || bytes.readUInt32BE(0) !== BATCH_MAGIC || bytes.readUInt32BE(4) !== segment)
+    return undefined;
+  const [number, length] = [bytes.readUIntBE(8, 6), bytes.readUInt32BE(24)];
+  return { number, length, headerSum: checksum(bytes, 0, 0), sum: bytes.readUInt32BE(CRC_AT) };
+}
+
 /** The payload is a view into `bytes`. */
 export function readBatch(bytes: Buffer, offset: number, segment: number): BatchOrEnd {
   if (offset + HEADER_BYTES > bytes.length) return { kind: "bad" };

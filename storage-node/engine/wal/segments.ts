@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { assert } from "../../../shared/assert.ts";
 import type { DiskSpace } from "../directory/disk-space.ts";
 import type { EngineLimits } from "../engine.ts";
-import { type DurableFile, type FileLayer, failIfStuck, isNoSpace } from "./files.ts";
+import { type DurableFile, type FileLayer, failIfStuck, isNoSpace, systemCode } from "./files.ts";
 import { emptySegment, HEADER_BYTES } from "./format.ts";
 
 /** One write of preallocation. It is small, because the log's own writes queue behind it. */
@@ -49,6 +49,8 @@ interface SegmentsOptions {
   readonly next: number;
   /** Segments on disk with records that are not in the table yet. */
   readonly used: readonly SegmentFile[];
+  /** The prepared segment was damaged or deleted, and is replaced. */
+  readonly replaced: (path: string) => void;
   readonly failed: (error: Error) => void;
 }
 
@@ -61,6 +63,7 @@ export class Segments {
   #next: number;
   #bytes: number;
   #prepared: Promise<Segment | undefined>;
+  #damagedUpTo = 0;
   #wanted = 0;
   /** The table has the records up to this segment. */
   #applied = 0;
@@ -80,13 +83,56 @@ export class Segments {
     return this.#used.slice(0, -1).reduce((sum, { bytes }) => sum + bytes, 0);
   }
 
-  /** Names of the files with records that the table lacks. */
+  /** The segments with records that the table lacks. */
+  get needed(): number[] {
+    return this.#used.map(({ number }) => number).filter((number) => number > this.#applied);
+  }
+
   get neededFiles(): string[] {
-    return this.#used.filter(({ number }) => number > this.#applied).map(({ number }) => segmentName(number));
+    return this.needed.map(segmentName);
+  }
+
+  /** The last segment that was in use when damage was found. */
+  get damagedUpTo(): number {
+    return this.#damagedUpTo;
+  }
+
+  /** None of the segments in use will be recycled. */
+  markDamaged(): void {
+    this.#damagedUpTo = this.#used.at(-1)?.number ?? 0;
+  }
+
+  /** Replaces the next segment if it was damaged or deleted. It may wait for months. */
+  checkPrepared(): void {
+    if (this.#wanted > 0 || this.#closed) return; // it is being taken
+    this.#prepared = this.#prepared.then((segment) =>
+      segment && this.#isDamaged(segment) ? this.#replace(segment) : segment,
+    );
+  }
+
+  #isDamaged({ number }: Segment): boolean {
+    const { files, directory } = this.#options;
+    try {
+      const mark = files.readPart?.(join(directory, segmentName(number)), 0, HEADER_BYTES);
+      return mark?.equals(emptySegment(number)) === false;
+    } catch {
+      return false; // too many open files, for example
+    }
+  }
+
+  async #replace(segment: Segment): Promise<Segment | undefined> {
+    const { directory, replaced } = this.#options;
+    // The new file takes the same name, so these only free space.
+    await segment.file.close().catch(() => {});
+    await this.#remove(segment).catch(() => {});
+    const next = await this.#prepare();
+    if (next) replaced(join(directory, segmentName(next.number)));
+    return next;
   }
 
   /** Returns the next segment, of at least `bytes`. Undefined if the engine was closed. */
   async take(bytes: number): Promise<Segment | undefined> {
+    this.checkPrepared();
     this.#wanted = bytes;
     let segment = await this.#prepared;
     while (segment) {
@@ -119,7 +165,7 @@ export class Segments {
     const kept = this.#spare.reduce((sum, { bytes }) => sum + bytes, 0);
     const useful =
       file.bytes === limits.segmentBytesMax && kept + file.bytes <= limits.walBytesMax && space.checkpointScale === 1;
-    if (useful) this.#spare.push(file);
+    if (useful && file.number > this.#damagedUpTo) this.#spare.push(file);
     else await this.#remove(file);
   }
 
@@ -186,7 +232,11 @@ export class Segments {
     const index = this.#spare.findIndex(({ bytes }) => bytes >= this.#size);
     const spare = index < 0 ? undefined : this.#spare.splice(index, 1)[0];
     if (!spare) return undefined;
-    const file = await files.open(join(directory, segmentName(spare.number)), { create: false });
+    const path = join(directory, segmentName(spare.number));
+    const file = await files.open(path, { create: false }).catch((error: unknown) => {
+      if (systemCode(error) !== "ENOENT") throw error;
+    });
+    if (!file) return undefined;
     await this.#write(file, emptySegment(this.#next), 0);
     await this.#publish(segmentName(spare.number));
     return { number: this.#next, bytes: spare.bytes, file };

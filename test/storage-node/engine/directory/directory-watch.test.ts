@@ -6,6 +6,7 @@ import { LostFilesError } from "../../../../storage-node/engine/directory/direct
 import { type FileLayer, realFiles } from "../../../../storage-node/engine/wal/files.ts";
 import { value, write } from "../../../contract/engine.ts";
 import { DiskHarness } from "../../../support/engine/harness.ts";
+import { until } from "../../../support/polling.ts";
 
 const LOG = "log-0000000001";
 /** With retries, because the engine may just be creating the next file of its log. */
@@ -54,7 +55,6 @@ test.each([
   ["the directory is replaced by a copy", "", replaceDirectory],
   ["the table is deleted", "table/data.mdb", rm],
   ["the table is replaced by a copy", "table/data.mdb", replaceFile],
-  ["the log is deleted", LOG, rm],
   ["the log is replaced by a copy", LOG, replaceFile],
 ])("N10: the engine fails and refuses writes if %s", async (_case, name, damage) => {
   const path = join(harness.directory, name);
@@ -63,6 +63,17 @@ test.each([
   expect(failure).toBeInstanceOf(LostFilesError);
   expect(failure.message).toMatch(/engine-.* was deleted, moved or replaced while the node was running/);
   expect(harness.engine.accepts(1)).toBe(false);
+});
+
+test("a deleted log is saved from memory, and `close` waits for that", async () => {
+  await rm(join(harness.directory, LOG));
+  await until("the finding", () => harness.messages.join().includes(`${LOG} was deleted`));
+  await harness.settled(harness.engine.append([write("pear", value(2), 1)]));
+  const { position } = harness.engine;
+  await harness.close();
+  await harness.reopen();
+  expect([harness.engine.position, harness.engine.read(1, "pear")]).toEqual([position, value(2)]);
+  expect(harness.reported.failures).toEqual([]);
 });
 
 test("an engine whose directory was deleted does not close as if all was well", async () => {
