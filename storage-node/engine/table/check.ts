@@ -41,6 +41,8 @@ export type Check<Result> = Generator<void, Result>;
 /** How far a check has come in its slot. */
 export interface SlotCursor {
   after: Buffer | undefined;
+  /** It has passed a hole, which a check that resumes here would miss. */
+  hasHole?: boolean;
 }
 
 /** Work between two yields, in bytes. An item counts as this much more than it has. */
@@ -217,7 +219,10 @@ export class TableCheck {
       const from = cursor.after ? successorOf(name, cursor.after) : range.from;
       isDone = true;
       for (const found of snapshot.walk(name, { from, to: range.to, visit: this.#visit })) {
-        if (isHole(found)) hole ??= found.fault;
+        if (isHole(found)) {
+          hole ??= found.fault;
+          cursor.hasHole = true;
+        }
         if (isHole(found) || found.isStray) continue;
         bytes += ITEM_BYTES + take(found);
         cursor.after = found.key;

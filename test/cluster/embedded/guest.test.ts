@@ -11,19 +11,20 @@ useOwnFolders();
 
 const APP_TOKEN = newAppToken().token;
 
-test("it changes nothing in its process, which ends by itself after the last operation", async () => {
+test("it adds only a listener for `exit` to its process, which ends by itself after the last operation", async () => {
   const output = await runApplication(
     `import { realpathSync } from "node:fs";
      import { createRequire } from "node:module";
      import net from "node:net";
      import v8 from "node:v8";
      const state = () => ({
-       listeners: process.eventNames().map((name) => [String(name), process.listenerCount(name)]),
+       listeners: process.eventNames().filter((name) => name !== "exit").map((name) => [String(name), process.listenerCount(name)]),
        flags: v8.cachedDataVersionTag(),
        environment: { ...process.env },
        globals: Reflect.ownKeys(globalThis).map(String).filter((name) => !/lmdb|holdfast|undici/.test(name)),
      });
      const before = JSON.stringify(state());
+     const exitListeners = process.listenerCount("exit");
      const sockets = [];
      const { listen } = net.Server.prototype;
      net.Server.prototype.listen = function (where, ...rest) {
@@ -38,16 +39,18 @@ test("it changes nothing in its process, which ends by itself after the last ope
      const loaded = Object.keys(createRequire(import.meta.url).cache);
      const heavy = loaded.filter((file) => /node_modules.(fastify|pino|prom-client|commander|ajv)\\b/.test(file));
      const isSame = JSON.stringify(state()) === before || [before, state()];
+     const added = process.listenerCount("exit") - exitListeners;
      const named = sockets.filter((name) => name !== "abstract");
      // Nothing awaits these, and the client is never closed.
      kv.put("a", "1").then(() => kv.get("a")).then((entry) => {
-       console.log(JSON.stringify({ value: entry.text(), isSame, named, heavy }));
+       console.log(JSON.stringify({ value: entry.text(), isSame, added, named, heavy }));
      });`,
     ["env", `HOLDFAST_TOKEN=${APP_TOKEN}`, "HOLDFAST_CONNECT=not an address"],
   );
   expect(JSON.parse(output)).toEqual({
     value: "1",
     isSame: true,
+    added: 1,
     named: ["up", "up/A"].flatMap((at) => ["lock-claim", "lock", "lock record"].map((name) => `${at}/${name}.sock`)),
     heavy: [],
   });

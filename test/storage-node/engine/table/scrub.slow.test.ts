@@ -1,6 +1,6 @@
 // When the scrub runs, and that it finds nothing in an intact table. What it finds in a damaged one
 // is in random-damage.slow.test.ts.
-import { readFileSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
 import { SLOTS } from "../../../../shared/limits.ts";
@@ -9,7 +9,7 @@ import { value, write } from "../../../contract/engine.ts";
 import { DiskHistory } from "../../../support/engine/disk-history.ts";
 import { DiskHarness, SMALL_LIMITS } from "../../../support/engine/harness.ts";
 import { randomRecord } from "../../../support/engine/model.ts";
-import { flipBitIn } from "../../../support/engine/table-damage.ts";
+import { flipBitIn, zeroPageOf } from "../../../support/engine/table-damage.ts";
 import { LONG } from "../../../support/long.ts";
 import { until } from "../../../support/polling.ts";
 import { seededRandom } from "../../../support/random.ts";
@@ -90,6 +90,54 @@ test("a damaged state record is replaced from its copy", async () => {
   await harness.compact();
   await harness.engine.verify();
   expect(harness.engine.damage).toBeUndefined();
+});
+
+const startsFile = (): string => join(harness.directory, "table", "starts");
+const passEnded = (): Promise<boolean> => until("the pass", () => harness.engine.scrubbedSlots === SLOTS);
+
+/** A start whose process is killed, so that its record stays. @returns whether it began a check */
+async function killedRun(): Promise<boolean> {
+  await harness.reopen();
+  const [record, isChecking] = [readFileSync(startsFile()), harness.engine.scrubbedSlots < SLOTS];
+  await harness.crash();
+  writeFileSync(startsFile(), record);
+  return isChecking;
+}
+
+test("after two crashes, LMDB stays away from a large table until it is checked, over several runs", async () => {
+  await scrubbed(LARGE);
+  zeroPageOf(harness.directory, "later");
+  expect([await killedRun(), await killedRun(), await killedRun()]).toEqual([false, false, true]);
+  await harness.reopen();
+  await harness.close();
+  await harness.reopen();
+  expect(() => harness.engine.list(4_000, undefined, 10)).toThrow("damaged on disk");
+  await passEnded();
+  expect(harness.engine.isFrozen).toBe(true);
+});
+
+test("an intact table is checked once after two kills, and then takes checkpoints", async () => {
+  await scrubbed({ ...LARGE, spaceRetryMs: 10 });
+  await killedRun();
+  await killedRun();
+  await harness.reopen();
+  expect(harness.engine.read(100, "a")?.value).toBe("early");
+  await harness.compact();
+  await passEnded();
+  await harness.close();
+  expect(existsSync(startsFile())).toBe(false);
+});
+
+test("damage to the stored findings neither invents nor hides any", async () => {
+  await scrubbed(LARGE);
+  flipBitIn(harness.directory, "later");
+  await harness.reopen();
+  await harness.engine.verify();
+  await harness.close();
+  writeFileSync(savedFile(), readFileSync(savedFile(), "utf8").replace('"slot":4000', '"slot":4001'));
+  await harness.reopen();
+  await passEnded();
+  expect(harness.engine.damage?.slots).toEqual([4_000]);
 });
 
 test("a scrub beside checkpoints, purges and wipes finds no damage", async () => {
