@@ -125,13 +125,14 @@ groups:
           action: Delete data, free or add space, or add nodes. A full node refuses puts.
       - alert: HoldfastTableDamaged
         # A node that heals by itself can be done before the next scrape, and its disk is still bad.
-        expr: max_over_time(kv_node_damaged[15m]) == 1
+        expr: max_over_time(kv_node_damaged[15m]) == 1 or kv_node_damage_age_seconds < 900
         for: 0m
         labels: { severity: critical }
         annotations:
-          summary: The disk of node {{ $labels.node }} has damaged its table.
+          summary: The disk of node {{ $labels.node }} has damaged one of its files.
           action: Run status in a shell. It says whether the node heals by itself. Then check that disk.
       - alert: HoldfastScrubOverdue
+        # A node that has never finished one counts from the start of its first.
         expr: kv_node_scrub_age_seconds > 8 * 86400
         for: 15m
         labels: { severity: warning }

@@ -239,11 +239,16 @@ function nodeFamilies(nodes: readonly NodeStatus[], gauges: Gauges): Family[] {
       "Part of that file that is in use. New data reuses the rest",
       (node) => node.tableUsedBytes ?? null,
     ),
-    each("kv_node_damaged", "1 while the node's table is known to be damaged", ({ damage }) =>
+    each("kv_node_damaged", "1 while a file of the node is known to be damaged", ({ damage }) =>
       Number(damage !== undefined),
     ),
-    each("kv_node_scrub_age_seconds", "Time since the last complete scrub of the node's table", (node) =>
-      seconds(node.scrubbedAgoMs ?? null),
+    each(
+      "kv_node_scrub_age_seconds",
+      "Time since the node's last complete scrub, or else since its first one began",
+      (node) => seconds(node.scrubbedAgoMs ?? node.unscrubbedMs ?? null),
+    ),
+    each("kv_node_damage_age_seconds", "Time since the node last found damage, even if that is repaired", (node) =>
+      seconds(node.damageFoundAgoMs ?? null),
     ),
     each("kv_node_slots_missed", "Slots in which the node missed a write", ({ missed }) => missed),
     each("kv_node_slots_unchecked", "Slots that this leader has not compared yet", ({ unchecked }) => unchecked),

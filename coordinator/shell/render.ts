@@ -57,6 +57,7 @@ function headLines(answer: StatusAnswer, style: Style): readonly string[] {
     `Copies    ${copiesText(answer, style)}`,
     ...diskLines(answer.nodes),
     ...scrubLines(answer.nodes, style),
+    ...answer.nodes.flatMap(repairedLines),
     ...(answer.purgeProblem === undefined ? [] : warningLines("Purge", answer.purgeProblem, style)),
     ...(answer.sortsKeys === undefined ? [] : [`Keys      ${answer.sortsKeys ? SORTED : NOT_SORTED}`]),
     ...(answer.followers ?? []).map(
@@ -120,6 +121,13 @@ function problemLines({ id, problem, damage }: NodeStatus): readonly string[] {
   if (problem === undefined) return [];
   const text = escaped(`${id}: ${problem}`);
   return damage === undefined ? [text] : breakLines(text, FACT_COLUMNS).split("\n");
+}
+
+const REPAIRED_SHOWN_MS = 7 * 86_400_000;
+
+function repairedLines({ id, damage, damageFoundAgoMs: ageMs = Infinity }: NodeStatus): readonly string[] {
+  if (damage !== undefined || ageMs > REPAIRED_SHOWN_MS) return [];
+  return [`          ${id} found damage ${durationText(ageMs)} ago: check its disk`];
 }
 
 /** Names the damaged nodes, or else the one whose last scrub is the oldest. */

@@ -27,7 +27,11 @@ export interface NodeSpace {
   readonly tombstones?: number;
   /** Since its last complete scrub. Absent if there was none. */
   readonly scrubbedAgoMs?: number;
-  /** What is damaged in its table. `problem` says what happens next. */
+  /** Since its first scrub began. Absent once one has ended. */
+  readonly unscrubbedMs?: number;
+  /** Since it last found damage, even if that is repaired. */
+  readonly damageFoundAgoMs?: number;
+  /** What is damaged in its files. `problem` says what happens next. */
   readonly damage?: string;
 }
 

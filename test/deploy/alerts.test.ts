@@ -48,6 +48,7 @@ const HEALTHY: Series = {
   'kv_node_event_loop_delay_seconds{node="A"}': always(0.01),
   'kv_node_disk_full{node="A"}': always(0),
   'kv_node_damaged{node="A"}': always(0),
+  'kv_node_damage_age_seconds{node="A"}': "0+15x200",
   'kv_node_scrub_age_seconds{node="A"}': always(7 * DAY_S),
   'kv_follower_behind_seconds{follower="backups"}': always(0),
   [overdue("c1")]: always(0),
@@ -117,7 +118,12 @@ const CAUSES: Readonly<Record<string, readonly Series[]>> = {
   ],
   HoldfastCertificateExpires: [{ [expiry("c1")]: always(14 * DAY_S), [expiry("n1")]: always(14 * DAY_S) }],
   HoldfastDiskNearlyFull: [{ kv_disk_writable_bytes: always(9) }],
-  HoldfastTableDamaged: [{ 'kv_node_damaged{node="A"}': always(1) }, { 'kv_node_damaged{node="A"}': "0x99 1 0x100" }],
+  HoldfastTableDamaged: [
+    { 'kv_node_damaged{node="A"}': always(1) },
+    { 'kv_node_damaged{node="A"}': "0x99 1 0x100" },
+    { 'kv_node_damage_age_seconds{node="A"}': "_x100 5+15x100" },
+    { 'kv_node_damage_age_seconds{node="A"}': "_x100 5+15x100", 'kv_node_damaged{node="A"}': "0x99 1x100" },
+  ],
   HoldfastScrubOverdue: [{ 'kv_node_scrub_age_seconds{node="A"}': always(9 * DAY_S) }],
 };
 

@@ -21,6 +21,7 @@ import { segmentName, segmentNumber, type Segments } from "../wal/segments.ts";
 import type { Wal } from "../wal/wal.ts";
 import { type EngineParts, FORMAT_FILE, TABLE_DIRECTORY } from "./data-directory.ts";
 import type { DiskSpace } from "./disk-space.ts";
+import { healingFolders } from "./set-aside.ts";
 
 const FORMAT_BYTES_MAX = 4096;
 const POLL_MS = 10;
@@ -53,6 +54,9 @@ export class FileScrub {
     this.#tableIdentity = this.#identity();
     try {
       this.#format = this.#readFormat();
+      // The findings were moved aside, too. The disk is the same, so the alert still has to fire.
+      const aside = this.#format && healingFolders(options.directory).at(-1);
+      if (aside) options.parts.table.scrub.report(`the damaged files stay in ${aside} until this node has healed`);
     } catch (error) {
       if (systemCode(error) === undefined) throw error;
     }

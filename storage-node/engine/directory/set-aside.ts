@@ -110,7 +110,7 @@ export function freeName(directory: string, name: string, suffix = ""): string {
   }
 }
 
-function healingFolders(directory: string): string[] {
+export function healingFolders(directory: string): string[] {
   const names = existsSync(directory) ? readdirSync(directory) : [];
   return names.filter((name) => name.startsWith(HEALING)).map((name) => join(directory, name));
 }

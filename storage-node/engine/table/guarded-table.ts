@@ -340,9 +340,13 @@ export class GuardedTable {
    */
   async copyState(meta: TableMeta): Promise<void> {
     const bytes = encodeMeta(meta);
-    if (this.#stateCopy()?.equals(bytes) === true) return;
+    const [path, old] = [join(this.directory, STATE_FILE), this.#stateCopy()];
+    if (old?.equals(bytes) === true) return;
+    // An interrupted write is no damage. It leaves a shorter file, or one with zeros.
+    if (old?.length === bytes.length && !old.includes("\0\0") && !decodeCopy(old))
+      this.scrub.report(`${path} was damaged, and is written again`);
     this.#hasStateCopy = false;
-    await writeFile(join(this.directory, STATE_FILE), bytes, { mode: 0o600 }).then(
+    await writeFile(path, bytes, { mode: 0o600 }).then(
       () => (this.#hasStateCopy = true),
       () => {},
     );

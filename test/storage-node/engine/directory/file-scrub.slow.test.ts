@@ -4,6 +4,10 @@ import fs from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { SLOTS } from "../../../../shared/limits.ts";
+import type { NodeId } from "../../../../shared/model/record.ts";
+import { StorageNode } from "../../../../storage-node/core/node.ts";
+import { deleteDamagedData, setDamagedDataAside } from "../../../../storage-node/engine/directory/set-aside.ts";
+import { nodeMetricsText } from "../../../../storage-node/metrics.ts";
 import { type FileLayer, realFiles } from "../../../../storage-node/engine/wal/files.ts";
 import { value, write } from "../../../contract/engine.ts";
 import { DiskHarness, SMALL_LIMITS } from "../../../support/engine/harness.ts";
@@ -44,7 +48,29 @@ async function expectSaved(file: string): Promise<void> {
   await harness.crash();
   await harness.reopen();
   expect(harness.engine.read(2, "b")?.value).toBe("in the log");
+  expect(harness.engine.damageFoundAt).toBeDefined();
 }
+
+test("a node that has started empty to heal knows of the damage, also after that", async () => {
+  await harness.close();
+  await setDamagedDataAside(harness.directory, { id: "A" as NodeId, address: "", weight: 1, seeds: [] });
+  await harness.reopen();
+  await deleteDamagedData(harness.directory);
+  await harness.close();
+  await harness.reopen();
+  expect(harness.engine.damageFoundAt).toBeDefined();
+});
+
+test("until a scrub has ended, the metric of its age counts from the start of the first", async () => {
+  await harness.close();
+  const saved = { startedAt: Date.now(), unscrubbedSince: 1_000, slot: 0, damage: [] };
+  fs.writeFileSync(join(harness.directory, "table", "scrub"), JSON.stringify(saved));
+  await harness.reopen();
+  const { directory, engine } = harness;
+  const metrics = await nodeMetricsText(directory, new StorageNode(engine, () => 8_000).status(), engine.counters);
+  expect(metrics).toMatch(/^kv_table_scrub_age_seconds 7$/m);
+  expect(metrics).not.toMatch(/^kv_storage_damage_age_seconds/m);
+});
 
 test("the background scrub saves a damaged log", async () => {
   await harness.close();

@@ -1,0 +1,27 @@
+// An application has no alerts, so its store warns of damage.
+import fs from "node:fs";
+import path from "node:path";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { flipBitIn } from "../../support/engine/table-damage.ts";
+import { soon } from "../../support/polling.ts";
+import { data, opened, textOf, useDataDirectories } from "./folders.ts";
+
+useDataDirectories();
+
+test("a store warns of damage that it repairs, and of damage that it opens with", async () => {
+  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  onTestFinished(() => warn.mockRestore());
+  const node = path.join(data, "up", "A");
+  const kv = await opened();
+  await kv.put("a", "first value");
+  await kv.put("b", "second value");
+  fs.rmSync(path.join(node, "log-0000000001"));
+  await soon(() => expect(warn.mock.calls).toEqual([[expect.stringMatching(/^holdfast: the log in .* is damaged/)]]));
+  await kv.close();
+
+  warn.mockClear();
+  flipBitIn(node, "second value");
+  fs.rmSync(path.join(node, "table", "scrub"));
+  expect(await textOf(await opened(), "a")).toBe("first value");
+  expect(warn.mock.calls).toEqual([[expect.stringContaining('is damaged: the key "b" fails its checksum')]]);
+});
