@@ -145,10 +145,10 @@ export class FileScrub {
     const isNew = !this.isLogDamaged;
     segments.markDamaged();
     if (!isNew) return;
-    this.#logFault = fault;
+    this.#logFault = `${fault} (its data is in memory until the process ends)`;
     this.#isTableChecked = false;
     parts.table.scrub.report(
-      `the log in ${directory} is damaged: ${fault}. Its data is still in memory, and a checkpoint saves it if the table is intact and the disk has room`,
+      `the log in ${directory} is damaged: ${fault}. Its data is still in memory, and a checkpoint saves it if the table is intact and the disk has room. Otherwise take a backup before this process ends`,
     );
     this.#keepSaving();
   }

@@ -98,6 +98,10 @@ test("verify finds a bit that flips in a running node, which waits for a node th
   await cluster.startNode("C");
   await healed(cluster, "A");
   await expectThreeIntactCopies(cluster);
+  await soon(async () => {
+    const later = await fetch(`http://127.0.0.1:${http}/metrics`, { headers: { connection: "close" } });
+    expect(await later.text()).toMatch(/^kv_node_damage_age_seconds\{node="A"\} \d/m);
+  });
 });
 
 if (LONG) {

@@ -93,7 +93,7 @@ test("with a damaged page, the engine reports both, and keeps its files", async 
   const files = [damageLog(), tableFile(harness.directory)];
   const before = files.map((file) => fs.readFileSync(file, "base64"));
   await harness.engine.verify();
-  expect(harness.engine.damage?.text).toMatch(/^log-0000000002 is unreadable at byte 32; .* lost keys/);
+  expect(harness.engine.damage?.text).toMatch(/^log-0000000002 is unreadable at byte 32 .* lost keys/);
   expect(harness.engine.read(2, "b")?.value).toBe("in the log");
   await harness.close();
   expect(files.map((file) => fs.readFileSync(file, "base64"))).toEqual(before);
@@ -108,7 +108,7 @@ test("on a full disk, the engine reports the damage until it has room to save th
   const file = join(harness.directory, "log-0000000003");
   fs.truncateSync(file, 10);
   await harness.engine.verify();
-  expect(harness.engine.damage?.text).toBe("log-0000000003 is unreadable at byte 0");
+  expect(harness.engine.damage?.text).toMatch(/^log-0000000003 is unreadable at byte 0 /);
   freeBytes = 2 ** 40;
   await expectSaved(file);
 });
