@@ -19,8 +19,9 @@ import { checkLog } from "../wal/check.ts";
 import { systemCode } from "../wal/files.ts";
 import { segmentName, segmentNumber, type Segments } from "../wal/segments.ts";
 import type { Wal } from "../wal/wal.ts";
-import { type EngineParts, FORMAT_FILE, TABLE_DIRECTORY } from "./data-directory.ts";
+import { type EngineParts, TABLE_DIRECTORY } from "./data-directory.ts";
 import type { DiskSpace } from "./disk-space.ts";
+import { FORMAT_FILE } from "./format-file.ts";
 import { healingFolders } from "./set-aside.ts";
 
 const FORMAT_BYTES_MAX = 4096;
