@@ -1,8 +1,11 @@
-// When a damaged node heals (N13). The scripts of its planted bugs show when it must not, and the
-// shape `rotting` draws damage at random.
+// When a damaged node heals (N13), and when its keys are repaired (N14). The scripts of their planted
+// bugs show what must not happen, and the shape `rotting` draws damage at random.
 import { expect, test } from "vitest";
+import { journalNames } from "../../shared/model/journal.ts";
+import { damagedNodes } from "./checkers/damage.ts";
 import { damage } from "./scenarios/damage.ts";
-import { A, B, KEY, ScriptedCluster } from "./scripts/script.ts";
+import { damageValue } from "./scripts/healing.ts";
+import { A, B, C, KEY, ScriptedCluster, writes } from "./scripts/script.ts";
 
 const HEALED_MS = 30_000;
 
@@ -43,4 +46,129 @@ test("a node keeps its files while another one is down", () => {
   expectKeptBecause(cluster, "once node B is back");
   cluster.world.startNode(B);
   expectHealed(cluster);
+});
+
+function clusterWithKey(setup: ConstructorParameters<typeof ScriptedCluster>[2] = {}): ScriptedCluster {
+  const cluster = new ScriptedCluster(1, new Set(), setup);
+  cluster.put("old");
+  return cluster;
+}
+
+function untilIntact({ world }: ScriptedCluster): void {
+  world.runUntil(() => damagedNodes(world).length === 0, HEALED_MS);
+  world.runFor(100);
+}
+
+function statusOf(cluster: ScriptedCluster): string {
+  return JSON.stringify(cluster.must({ op: "status" }));
+}
+
+test("three full disks that are damaged in one slot are repaired, and only the internal versions change", () => {
+  const cluster = clusterWithKey();
+  const keys = ["a~value", "a~expiring", "a~deleted"];
+  cluster.must({ op: "put", key: "a~value", value: "1", operation: "client:1" });
+  cluster.must({ op: "put", key: "a~expiring", value: "2", ttlMs: 600_000 });
+  cluster.put("3", { key: "a~deleted" });
+  cluster.must({ op: "delete", key: "a~deleted" });
+  cluster.world.runFor(10);
+  const records = (): unknown =>
+    [A, B, C].map((node) => keys.map((key) => ({ ...cluster.stored(node, key), version: undefined })));
+  const before = records();
+  for (const [index, node] of [A, B, C].entries()) {
+    cluster.node(node).disk.admission = "deletes";
+    damageValue(cluster, node, keys[index]);
+  }
+  untilIntact(cluster);
+  expect(records()).toEqual(before);
+});
+
+test("a report names a bounded number of keys, and all are repaired without a copy", () => {
+  const cluster = clusterWithKey();
+  const keys = Array.from({ length: 200 }, (_, index) => `a~${index}`);
+  for (const key of keys) cluster.put("1", { key });
+  const { disk } = cluster.node(A);
+  damage(disk, cluster.slotOf("a~"), keys, false);
+  disk.damage.findAll();
+  expect(disk.damage.report?.keys).toHaveLength(16);
+  untilIntact(cluster);
+  expect(cluster.node(A).disk).toBe(disk);
+});
+
+test.each([
+  ["the same leader", "new"],
+  ["the next leader", "old"],
+])("an unconfirmed write that only the damaged node has is decided by %s", (leader, value) => {
+  const cluster = clusterWithKey({ members: 2 });
+  const end = cluster.drop(writes({ to: [B] }));
+  cluster.ask({ op: "put", key: KEY, value: "new", timeoutMs: 100 });
+  damageValue(cluster, A);
+  if (leader === "the next leader") cluster.failOver();
+  end();
+  untilIntact(cluster);
+  expect([cluster.stored(A)?.value, cluster.get()]).toEqual([value, value]);
+});
+
+test("a damaged tombstone that the others have purged is repaired, and then purged", () => {
+  const cluster = clusterWithKey({ collectAfterMs: 5_000 });
+  const { world } = cluster;
+  cluster.must({ op: "delete", key: KEY });
+  world.runFor(10);
+  damage(cluster.node(A).disk, cluster.slotOf(KEY), [KEY], false);
+  world.runUntil(() => cluster.stored(B) === undefined);
+  damageValue(cluster, A);
+  untilIntact(cluster);
+  expect(cluster.stored(A)?.value).toBeNull();
+  world.runUntil(() => [A, B, C].every((node) => cluster.stored(node) === undefined));
+});
+
+test("with two replicas, a new leader repairs the journal that it needs to take a slot over", () => {
+  const cluster = clusterWithKey({ members: 2 });
+  const changes = [KEY, "pear"].map((key) => ({ op: "put", key, value: "new" }));
+  cluster.must({ op: "atomic", checks: [], changes });
+  damageValue(cluster, A, journalNames(cluster.world.leader?.core?.state?.seed ?? 0)(cluster.slotOf(KEY)));
+  cluster.failOver();
+  untilIntact(cluster);
+  expect([cluster.get(), cluster.get("pear")]).toEqual(["new", "new"]);
+});
+
+test("a repair waits for a replica that is down", () => {
+  const cluster = clusterWithKey();
+  cluster.world.crashNode(B);
+  damageValue(cluster, A);
+  expectKeptBecause(cluster, "repaired once node B is back");
+  cluster.world.startNode(B);
+  untilIntact(cluster);
+});
+
+test("a node that does not take the repair heals by a copy", () => {
+  const cluster = clusterWithKey();
+  const { disk } = cluster.node(A);
+  Object.assign(disk, { admission: "nothing", hasReserve: false });
+  damageValue(cluster, A);
+  expectKeptBecause(cluster, "once its disk has room");
+  disk.damage.hasRoom = true;
+  expectHealed(cluster);
+});
+
+test("a node with a lost page heals after the keys of another one are repaired", () => {
+  const cluster = damagedCluster();
+  const key = cluster.keyIn((cluster.slotOf(KEY) + 1) % 16);
+  cluster.put("1", { key });
+  const end = cluster.drop(writes({ to: [B] }));
+  damageValue(cluster, B, key);
+  cluster.world.runFor(1_000);
+  expect(statusOf(cluster)).toMatch(/once the keys of node B are repaired.*are being repaired/);
+  end();
+  expectHealed(cluster);
+});
+
+test("a key that is damaged on two of three nodes is left alone, until a put replaces it", () => {
+  const cluster = clusterWithKey();
+  const before = cluster.stored(C);
+  for (const node of [A, B]) damageValue(cluster, node);
+  for (const node of [A, B]) cluster.node(node).disk.damage.hasRoom = true;
+  expectKeptBecause(cluster, "too few other intact copies");
+  expect(cluster.stored(C)).toBe(before);
+  cluster.put("new");
+  expect(damagedNodes(cluster.world)).toEqual([]);
 });

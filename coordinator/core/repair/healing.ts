@@ -1,10 +1,11 @@
-// Heals storage nodes whose table is damaged (N13), one at a time.
+// Heals storage nodes whose table is damaged (N13), one at a time. Single keys are repaired first
+// (damaged-keys.ts), which is usually enough.
 //
 // A damaged node may still have the only intact copy of other keys. So the other nodes scrub first.
 // Only if they cover each of its slots, it is ordered to start empty. It then joins like a node that
 // has lost its disk (requests/rejoin.ts), and keeps its old files until it has a new copy.
 
-import { type Coroutine, sleep, wait } from "../coroutine.ts";
+import { type Coroutine, run, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { SLOTS } from "../../../shared/limits.ts";
 import { sealQuorum, votesNeeded } from "../../../shared/model/cluster-state.ts";
@@ -12,6 +13,7 @@ import type { NodeId } from "../../../shared/model/record.ts";
 import type { VerifiedNode, VerifyAnswer } from "../../../shared/protocol/repair-messages.ts";
 import type { Epoch } from "../epoch.ts";
 import type { Peer } from "../replicas/peers.ts";
+import { DamagedKeys } from "./damaged-keys.ts";
 import { type Scrubbed, scrubNow } from "./scrubs.ts";
 
 const CHECK_MS = 500;
@@ -31,6 +33,7 @@ export class Healing {
   readonly #epoch: Epoch;
   readonly #voterAnswers: (id: string) => boolean;
   readonly #notice: (text: string) => void;
+  readonly #keys: DamagedKeys;
   /** Since when no topology operation has run, and the members have been the same. */
   #settled: { readonly since: number; readonly members: string };
   /** The node whose order may still be on its way. No other gets one meanwhile. */
@@ -44,6 +47,7 @@ export class Healing {
     this.#epoch = epoch;
     this.#voterAnswers = voterAnswers;
     this.#notice = notice;
+    this.#keys = new DamagedKeys(epoch, notice);
     this.#settled = { since: epoch.timers.now, members: "" };
   }
 
@@ -51,6 +55,7 @@ export class Healing {
   *run(): Coroutine<void> {
     const { timers, active } = this.#epoch;
     let [retryAt, backoffMs] = [0, BACKOFF_MS.min];
+    run(this.#keys.run());
     while (active()) {
       yield* wait(sleep(timers, timers.untilBeat(CHECK_MS)));
       const peer = this.#next();
@@ -94,6 +99,7 @@ export class Healing {
     if (state.operations.length > 0 || members !== this.#settled.members)
       this.#settled = { since: timers.now, members };
     const damaged = peers.all().filter(({ damage }) => damage !== undefined);
+    for (const peer of peers.all()) if (!peer.damage) this.#announced.delete(peer);
     for (const peer of damaged.filter((each) => !this.#announced.has(each))) {
       this.#announced.add(peer);
       this.#notice(`node ${peer.id} is damaged: ${peer.damage?.text}. ${this.outlook(peer)}`);
@@ -132,6 +138,8 @@ export class Healing {
     const { peers, slots, state } = this.#epoch;
     const reported = new Map(scrubbed.map((each) => [each.peer, each.damage]));
     const held = slots.filter(({ members }) => members.includes(peer.id));
+    const repair = this.#keys.outlook(peer, reported.get(peer));
+    if (repair !== undefined) return repair;
     if (held.some(({ members }) => members.length === 1))
       return "Some keys have no other copy. If only keys fail their checksum, put new values. Otherwise stop it, and run compact --salvage on its directory";
     if ((reported.get(peer) ?? peer.damage)?.hasRoom === false)
@@ -155,6 +163,10 @@ export class Healing {
     const bare = held.find(
       ({ slot, members }) => members.filter((id) => covers(peers.get(id), slot)).length < sealQuorum(members.length),
     );
+    const first = peers
+      .all()
+      .find((other) => bare?.members.includes(other.id) && this.#keys.outlook(other, reported.get(other)));
+    if (first) return `It heals once the keys of node ${first.id} are repaired`;
     return bare && `It keeps its files, because slot ${bare.slot} has too few other intact copies. ${SEE_MANUAL}`;
   }
 }

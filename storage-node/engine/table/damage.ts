@@ -28,6 +28,8 @@ export interface Damage {
 /** Findings that a summary names. */
 const NAMED_MAX = 2;
 const KEY_CHARS_MAX = 200;
+/** Each heartbeat repeats the report. Further keys follow when these are repaired. */
+const REPORTED_KEYS_MAX = 16;
 
 export function freezes({ kind }: Damage): boolean {
   return kind !== "value" && kind !== "state";
@@ -99,7 +101,8 @@ export function damagedSlots(found: readonly Damage[]): Set<number> {
 }
 
 export function damageReport(found: readonly Damage[], hasRoom: boolean): DamageReport {
-  return { text: damageText(found), slots: [...damagedSlots(found)], hasRoom };
+  const keys = found.flatMap(({ key }) => key ?? []).slice(0, REPORTED_KEYS_MAX);
+  return { text: damageText(found), slots: [...damagedSlots(found)], hasRoom, ...(keys.length > 0 && { keys }) };
 }
 
 export function quotedKey(key: string): string {

@@ -1,9 +1,10 @@
-// A node of a real cluster whose table is damaged heals from the others (N13).
+// A node of a real cluster whose table is damaged heals from the others (N13), or has single keys
+// repaired (N14).
 import fs from "node:fs";
 import { afterEach, expect, test } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
 import { SLOTS } from "../../../shared/limits.ts";
-import { compactDirectory } from "../../../storage-node/engine/directory/offline.ts";
+import { compactDirectory, verifyDirectory } from "../../../storage-node/engine/directory/offline.ts";
 import { damageTable, flipBitIn, tableFile, zeroPageOf } from "../../support/engine/table-damage.ts";
 import { LONG, longTest } from "../../support/long.ts";
 import { PATIENT } from "../../support/patient.ts";
@@ -75,11 +76,17 @@ test("a node with a lost page heals beside clients, and nobody gets a wrong answ
   expect(cluster.coordinator.said()).not.toContain("give it up");
 });
 
-test("verify finds a bit that flips in a running node, which waits for a node that is down", async () => {
+test("verify finds bits that flip in running nodes, and they are repaired by key once enough nodes are up", async () => {
   const http = await freePort();
   const cluster = await ClusterProcess.start({ http });
   await fill(cluster, KEYS);
-  await whileStopped(cluster, "A", () => {});
+  await using kv = await connect(cluster.addresses, PATIENT);
+  const values = { A: "a small value", B: "a value that expires", C: `${"y".repeat(200_000)} a large value` };
+  for (const [id, value] of Object.entries(values))
+    await kv.put(`one slot~${id}`, value, { consistency: "all", ...(id === "B" && { ttlMs: 3_600_000 }) });
+  const entries = (): Promise<unknown> => Promise.all(cluster.nodeIds.map((id) => kv.getEntry(`one slot~${id}`)));
+  const before = await entries();
+  for (const id of cluster.nodeIds) await whileStopped(cluster, id, () => {});
   await cluster.healthy();
   await cluster.kill("C");
   expect(await verify(cluster)).toMatchObject({ code: 3, stdout: expect.stringContaining("C: not checked") });
@@ -96,12 +103,25 @@ test("verify finds a bit that flips in a running node, which waits for a node th
   const status = await startProgram("runtime", ["status", "--connect", cluster.address], cluster.folder).ended;
   expect(status.stdout).toContain("Scrub     damage on A");
   await cluster.startNode("C");
-  await healed(cluster, "A");
+  await cluster.healthy();
+  for (const [id, value] of Object.entries(values)) flipBitIn(cluster.dataOf(id), value.slice(-13));
+  await verify(cluster);
   await expectThreeIntactCopies(cluster);
   await soon(async () => {
     const later = await fetch(`http://127.0.0.1:${http}/metrics`, { headers: { connection: "close" } });
     expect(await later.text()).toMatch(/^kv_node_damage_age_seconds\{node="A"\} \d/m);
   });
+  expect(await entries()).toEqual(before);
+  expect(await kv.count({ prefix: "one slot~" })).toMatchObject({ count: 3 });
+  for (const id of cluster.nodeIds)
+    await soon(() => expect(cluster.coordinator.said()).toContain(`the damaged keys of node ${id} are repaired`));
+  expect(cluster.coordinator.said()).not.toContain("starts empty");
+  for (const id of cluster.nodeIds) {
+    await cluster.kill(id, "SIGTERM");
+    const options = { salvage: false, progress: (): void => {} };
+    expect((await verifyDirectory(cluster.dataOf(id), options)).damage).toEqual([]);
+    await compactDirectory(cluster.dataOf(id), options);
+  }
 });
 
 if (LONG) {
@@ -122,31 +142,39 @@ if (LONG) {
     await fill(cluster, KEYS);
     for (let number = 0; number < DAMAGES; number++) {
       const id = cluster.nodeIds[number % 3] as string;
+      const logged = cluster.coordinator.said().length;
       await whileStopped(cluster, id, (directory) => {
         console.log(`${id}: ${damageTable(directory, random)}`);
         fs.rmSync(`${directory}/table/scrub`); // a week later
       });
       await expectFilled(cluster, KEYS);
-      if (cluster.node(id).said().includes("is damaged")) await healed(cluster, id);
+      if (cluster.node(id).said().includes("is damaged")) {
+        const isRepaired = (): boolean => cluster.coordinator.said().includes(`node ${id} are repaired`, logged);
+        await until(`${id} to be mended`, () => isRepaired() || cluster.node(id).said().includes("starts empty"));
+        if (!isRepaired()) await healed(cluster, id);
+      }
       await expectThreeIntactCopies(cluster);
     }
   });
 }
 
-longTest("two nodes that are damaged in different keys keep their files, until one is removed", async () => {
-  const cluster = await ClusterProcess.start();
-  await fill(cluster, KEYS);
-  await cluster.kill("C"); // or the first one would heal at once
-  await whileStopped(cluster, "A", (directory) => flipBitIn(directory, valueOf(111)));
-  await whileStopped(cluster, "B", (directory) => flipBitIn(directory, valueOf(222)));
-  await cluster.startNode("C");
-  await cluster.healthy();
-  await soon(async () => expect((await verify(cluster)).stdout.match(/It keeps its files/g)).toHaveLength(2));
-  await expectFilled(cluster, KEYS);
-  await using kv = await connect(cluster.addresses, PATIENT);
-  await kv.put("apple", "1");
-  await cluster.removeNode("A");
-  await cluster.kill("A");
-  await healed(cluster, "B");
-  await expectFilled(cluster, KEYS);
-});
+longTest(
+  "two nodes that have a flipped bit in the names of different keys keep their files, until one is removed",
+  async () => {
+    const cluster = await ClusterProcess.start();
+    await fill(cluster, KEYS);
+    await cluster.kill("C"); // or the first one would heal at once
+    await whileStopped(cluster, "A", (directory) => flipBitIn(directory, "filled:111"));
+    await whileStopped(cluster, "B", (directory) => flipBitIn(directory, "filled:222"));
+    await cluster.startNode("C");
+    await cluster.healthy();
+    await soon(async () => expect((await verify(cluster)).stdout.match(/It keeps its files/g)).toHaveLength(2));
+    await expectFilled(cluster, KEYS);
+    await using kv = await connect(cluster.addresses, PATIENT);
+    await kv.put("apple", "1");
+    await cluster.removeNode("A");
+    await cluster.kill("A");
+    await healed(cluster, "B");
+    await expectFilled(cluster, KEYS);
+  },
+);

@@ -1,9 +1,17 @@
 // The shape in which disks are damaged. The others are in shapes.ts.
 import { between, chance, pick, type Random } from "../world/random.ts";
-import { type Fault, quiet, type Scenario } from "./scenario.ts";
+import { type Fault, quiet, type Scenario, withCollection, withUpdates } from "./scenario.ts";
 
-/** Disks damage values and pages while replicas miss writes, and nodes heal from the others (N13). */
+/** Disks damage values and pages while replicas miss writes, and the others mend that (N13, N14). */
 export function rotting(random: Random): Scenario {
+  const plain = plainRotting(random);
+  const scenario = chance(random, 0.4) ? withUpdates(random, plain) : plain;
+  if (chance(random, 0.8)) return scenario;
+  const { clients, collectAfterMs } = withCollection(random, scenario);
+  return { ...scenario, clients, collectAfterMs };
+}
+
+function plainRotting(random: Random): Scenario {
   const scenario = quiet(random, 5);
   const others: readonly Fault[] = [
     "crash node",
@@ -18,6 +26,7 @@ export function rotting(random: Random): Scenario {
     ...scenario,
     slots: pick(random, [4, 16]),
     nodes: between(random, 3, 5),
+    copies: chance(random, 0.7) ? 3 : pick(random, [2, 2, 4, 5]),
     clients: {
       ...scenario.clients,
       keys,

@@ -1,6 +1,6 @@
-// Scripted scenarios for the healing of damaged nodes (N13).
+// Scripted scenarios for the healing of damaged nodes (N13), and the repair of damaged keys (N14).
 import { damage, restartWithDamagedLog } from "../scenarios/damage.ts";
-import { A, B, C, KEY, type ScriptedCluster, type Scripts, step, writes } from "./script.ts";
+import { A, B, C, KEY, type ScriptedCluster, type Scripts, sentBy, step, writes } from "./script.ts";
 
 /** Damages a slot other than that of `KEY`, and lets the node find that. */
 function damageOtherSlot(cluster: ScriptedCluster, address: string): void {
@@ -8,6 +8,19 @@ function damageOtherSlot(cluster: ScriptedCluster, address: string): void {
   const { disk } = cluster.node(address);
   damage(disk, slot, [], true);
   disk.damage.findAll();
+}
+
+/** The node finds the damage, and has no room to heal by a copy. */
+export function damageValue(cluster: ScriptedCluster, address: string, key = KEY): void {
+  const { disk } = cluster.node(address);
+  damage(disk, cluster.slotOf(key), [key], false);
+  disk.damage.hasRoom = false;
+  disk.damage.findAll();
+}
+
+function repairedValue(cluster: ScriptedCluster): unknown {
+  cluster.world.runFor(10_000);
+  return cluster.node(A).disk.damage.slots.length > 0 ? "damaged" : cluster.stored(A)?.value;
 }
 
 /** @returns "N13" if a node gives up its disk although other nodes may need it */
@@ -66,5 +79,45 @@ export const HEALING_SCRIPTS: Scripts = {
     },
     withRule: "none",
     withoutRule: "N13",
+  },
+
+  // C has never seen the key, and answers before B.
+  N14: {
+    run(cluster) {
+      cluster.drop(writes({ to: [C], value: "new" }));
+      cluster.put("new");
+      cluster.drop(step("list"));
+      cluster.delay(20, sentBy(B));
+      damageValue(cluster, A);
+      return repairedValue(cluster);
+    },
+    withRule: "new",
+    withoutRule: null,
+  },
+
+  // A put arrives while the answers to the repair's read are on their way.
+  "N14-lock": {
+    run(cluster) {
+      cluster.put("old");
+      cluster.delay(50, sentBy(B, C));
+      damageValue(cluster, A);
+      cluster.runUntilSent(({ from, message }) => from === B && JSON.stringify(message).includes('"old"'));
+      cluster.world.runFor(10);
+      cluster.put("new");
+      return repairedValue(cluster);
+    },
+    withRule: "new",
+    withoutRule: "old",
+  },
+
+  "N14-reserve": {
+    run(cluster) {
+      cluster.put("old");
+      cluster.node(A).disk.admission = "nothing";
+      damageValue(cluster, A);
+      return repairedValue(cluster);
+    },
+    withRule: "old",
+    withoutRule: "damaged",
   },
 };
