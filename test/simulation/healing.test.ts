@@ -48,6 +48,32 @@ test("a node keeps its files while another one is down", () => {
   expectHealed(cluster);
 });
 
+test.each(["damaged", "an old copy"])("a node that is %s keeps the zone that only the cluster knows", (cause) => {
+  const cluster = new ScriptedCluster(1, new Set(), {});
+  const { world } = cluster;
+  const restart = (address: string, zone: string | undefined): void => {
+    world.crashNode(address);
+    cluster.node(address).zone = zone;
+    world.startNode(address);
+    world.runFor(5_000);
+  };
+  for (const [index, address] of [A, B, C].entries()) restart(address, `zone-${index}`);
+  const node = cluster.node(A);
+  const copy = node.disk.copy();
+  cluster.put("old");
+  restart(A, undefined);
+  if (cause === "damaged") {
+    damage(node.disk, cluster.slotOf(KEY), [KEY], true);
+    node.disk.damage.findAll();
+  } else {
+    world.crashNode(A);
+    node.disk = copy;
+    world.startNode(A);
+  }
+  expectHealed(cluster);
+  expect(world.leader?.core?.state?.members).toContainEqual(expect.objectContaining({ id: "A", zone: "zone-0" }));
+});
+
 function clusterWithKey(setup: ConstructorParameters<typeof ScriptedCluster>[2] = {}): ScriptedCluster {
   const cluster = new ScriptedCluster(1, new Set(), setup);
   cluster.put("old");

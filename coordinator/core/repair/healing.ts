@@ -122,9 +122,9 @@ export class Healing {
     const held = this.#epoch.slots.filter(({ members }) => members.includes(peer.id));
     const [slots, stamps] = [held.map(({ slot }) => slot), held.map(({ stamp }) => stamp)];
     const seeds = [leading.address, ...others.map(({ member }) => member.address)].slice(0, SEEDS_MAX);
-    const { address, weight } = peer.member;
+    const { address, weight, zone } = peer.member;
     this.#ordered = peer;
-    const result = yield* peers.orderToHeal(peer, { op: "heal", slots, stamps, address, weight, seeds });
+    const result = yield* peers.orderToHeal(peer, { op: "heal", slots, stamps, address, weight, zone, seeds });
     if (result.status === "error") return `it has not begun yet: ${String(result.message)}`;
     this.#notice(`node ${peer.id} starts empty, and copies everything from the other replicas`);
     return undefined;

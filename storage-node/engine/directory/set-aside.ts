@@ -37,6 +37,7 @@ export interface Rejoin {
   readonly id: NodeId;
   readonly address: string;
   readonly weight: number;
+  readonly zone?: string | undefined;
   /** Addresses of the leader and of other nodes. */
   readonly seeds: readonly string[];
 }

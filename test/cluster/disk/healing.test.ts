@@ -1,7 +1,7 @@
 // A node of a real cluster whose table is damaged heals from the others (N13), or has single keys
 // repaired (N14).
 import fs from "node:fs";
-import { afterEach, expect, test } from "vitest";
+import { afterEach, expect, test, vi } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
 import { SLOTS } from "../../../shared/limits.ts";
 import { compactDirectory, verifyDirectory } from "../../../storage-node/engine/directory/offline.ts";
@@ -24,6 +24,7 @@ import { seededRandom } from "../../support/random.ts";
 import { SEED } from "../../support/seed.ts";
 
 const KEYS = 1_000;
+const ZONES = ["eu-1a", "eu-1b", "eu-1c"];
 const DAMAGES = Number(process.env["DAMAGES"] ?? 3);
 /** The end of a value that `fill` writes. */
 const valueOf = (index: number): string => `xxxx ${index}`;
@@ -62,8 +63,24 @@ async function expectThreeIntactCopies(cluster: ClusterProcess): Promise<void> {
   await expectFilled(cluster, KEYS);
 }
 
-test("a node with a lost page heals beside clients, and nobody gets a wrong answer", async () => {
-  const cluster = await ClusterProcess.start();
+/** Later starts of its nodes have no `--zone`. */
+async function clusterWithZones(): Promise<ClusterProcess> {
+  const cluster = await ClusterProcess.start({ zones: ZONES });
+  await expectZones(cluster);
+  vi.spyOn(cluster, "zoneOf").mockReturnValue(undefined);
+  return cluster;
+}
+
+async function expectZones(cluster: ClusterProcess): Promise<void> {
+  await soon(async () => {
+    const { nodes, zones, operations } = await cluster.call({ op: "status" });
+    expect([zones?.length, operations.filter(({ phase }) => phase !== "done")]).toEqual([ZONES.length, []]);
+    expect(cluster.nodeIds.map((id) => nodes.find((node) => node.id === id)?.zone)).toEqual(ZONES);
+  });
+}
+
+test("a node with a lost page heals beside clients and keeps its zone, and no answer is wrong", async () => {
+  const cluster = await clusterWithZones();
   await fill(cluster, KEYS);
   const load = await loadOn(cluster, FEW_CLIENTS);
   await whileStopped(cluster, "B", (directory) => zeroPageOf(directory, valueOf(777)));
@@ -72,6 +89,7 @@ test("a node with a lost page heals beside clients, and nobody gets a wrong answ
   expect(await load.stop()).toMatchObject({ failed: 0 });
   await expectKept(load);
   await expectThreeIntactCopies(cluster);
+  await expectZones(cluster);
   expect(cluster.coordinator.said()).toContain("node B is damaged");
   expect(cluster.coordinator.said()).not.toContain("give it up");
 });
@@ -84,7 +102,10 @@ test("verify finds bits that flip in running nodes, and they are repaired by key
   const values = { A: "a small value", B: "a value that expires", C: `${"y".repeat(200_000)} a large value` };
   for (const [id, value] of Object.entries(values))
     await kv.put(`one slot~${id}`, value, { consistency: "all", ...(id === "B" && { ttlMs: 3_600_000 }) });
-  const entries = (): Promise<unknown> => Promise.all(cluster.nodeIds.map((id) => kv.getEntry(`one slot~${id}`)));
+  const entries = async (): Promise<unknown> => {
+    const found = await Promise.all(cluster.nodeIds.map((id) => kv.get(`one slot~${id}`)));
+    return found.map((entry) => [entry?.text(), entry?.version, entry?.expiresAt]);
+  };
   const before = await entries();
   for (const id of cluster.nodeIds) await whileStopped(cluster, id, () => {});
   await cluster.healthy();
@@ -178,3 +199,18 @@ longTest(
     await expectFilled(cluster, KEYS);
   },
 );
+
+longTest("a node with an old copy of its data starts empty, and keeps its zone", async () => {
+  const cluster = await clusterWithZones();
+  await whileStopped(cluster, "B", (directory) => fs.cpSync(directory, `${directory}-old`, { recursive: true }));
+  await cluster.healthy();
+  await fill(cluster, KEYS);
+  await expectThreeIntactCopies(cluster);
+  await whileStopped(cluster, "B", (directory) => {
+    fs.rmSync(directory, { recursive: true });
+    fs.renameSync(`${directory}-old`, directory);
+  });
+  await until("B to join", () => cluster.node("B").said().includes("joined the cluster"));
+  await expectZones(cluster);
+  await expectThreeIntactCopies(cluster);
+});
