@@ -10,15 +10,14 @@ import { DEADLINE_MS_DEFAULT } from "../../../shared/limits.ts";
 import { sealQuorum } from "../../../shared/model/cluster-state.ts";
 import { slotOf } from "../../../shared/model/hash.ts";
 import { isJournal } from "../../../shared/model/journal.ts";
-import { type NodeId, originOf } from "../../../shared/model/record.ts";
-import type { DamageReport, ReadResult } from "../../../shared/protocol/node-messages.ts";
+import type { NodeId } from "../../../shared/model/record.ts";
+import type { DamageReport } from "../../../shared/protocol/node-messages.ts";
 import { type Coroutine, Future, run, sleep, wait } from "../coroutine.ts";
 import type { Epoch } from "../epoch.ts";
 import type { Peer } from "../replicas/peers.ts";
 import type { KeyTask } from "../sequencer/key-queue.ts";
 import { MAINTENANCE, RECOVERY, type Ticking } from "../sequencer/operation.ts";
 import { askReplicas, type ReplicaIo } from "../sequencer/replica-io.ts";
-import { buildWrite } from "../sequencer/replicate.ts";
 import type { Slot } from "../sequencer/slot.ts";
 
 const CHECK_MS = 500;
@@ -148,22 +147,8 @@ class Rewrite implements KeyTask, Ticking {
     this.#io?.interrupt();
   }
 
-  *#rewrite(io: ReplicaIo): Coroutine<void> {
+  #rewrite(io: ReplicaIo): Coroutine<void> {
     this.#io = io;
-    const { key } = this.operation;
-    // C5 needs a new version here: the node cannot compare an old one with its damaged record.
-    const found = this.#slot.inDoubt.get(key) ?? (yield* this.#read(io));
-    if (!found || io.interrupted) return;
-    const { value, expiresAt, operation = "" } = found;
-    const content = { key, value, operation, origin: originOf(found) };
-    const write = buildWrite(this.#slot, this.#epoch.nextVersion(), content, expiresAt);
-    yield* io.replicate({ ...write, useReserve: true }, "quorum");
-  }
-
-  /** Any write that was confirmed is on one of so many members (M2). Of two, one is enough. */
-  *#read(io: ReplicaIo): Coroutine<ReadResult | undefined> {
-    const needed = sealQuorum(this.#slot.members.length); // N14
-    const { answered, result } = yield* io.read(needed);
-    return answered < needed ? undefined : result;
+    return io.rewriteDamaged();
   }
 }

@@ -5,6 +5,7 @@
 
 import { KvError } from "../../../shared/errors.ts";
 import { SLOTS } from "../../../shared/limits.ts";
+import { isJournal } from "../../../shared/model/journal.ts";
 import type { DamageReport } from "../../../shared/protocol/node-messages.ts";
 
 /**
@@ -101,7 +102,9 @@ export function damagedSlots(found: readonly Damage[]): Set<number> {
 }
 
 export function damageReport(found: readonly Damage[], hasRoom: boolean): DamageReport {
-  const keys = found.flatMap(({ key }) => key ?? []).slice(0, REPORTED_KEYS_MAX);
+  const all = found.flatMap(({ key }) => key ?? []);
+  // Other keys may be locked until a new leader has read the journals (T7).
+  const keys = all.sort((a, b) => Number(isJournal(b)) - Number(isJournal(a))).slice(0, REPORTED_KEYS_MAX);
   return { text: damageText(found), slots: [...damagedSlots(found)], hasRoom, ...(keys.length > 0 && { keys }) };
 }
 

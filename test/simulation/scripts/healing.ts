@@ -1,6 +1,6 @@
 // Scripted scenarios for the healing of damaged nodes (N13), and the repair of damaged keys (N14).
 import { damage, restartWithDamagedLog } from "../scenarios/damage.ts";
-import { A, B, C, KEY, type ScriptedCluster, type Scripts, sentBy, step, writes } from "./script.ts";
+import { A, B, C, FIRST, KEY, type ScriptedCluster, type Scripts, sentBy, step, writes } from "./script.ts";
 
 /** Damages a slot other than that of `KEY`, and lets the node find that. */
 function damageOtherSlot(cluster: ScriptedCluster, address: string): void {
@@ -108,6 +108,22 @@ export const HEALING_SCRIPTS: Scripts = {
     },
     withRule: "new",
     withoutRule: "old",
+  },
+
+  // The next leader locks the key for an open transaction, and one intact replica is no quorum.
+  "N14-recovery": {
+    members: 2,
+    run(cluster) {
+      cluster.put("old");
+      cluster.drop(writes({ from: FIRST, key: KEY }));
+      const changes = [KEY, "pear"].map((key) => ({ op: "put", key, value: "new" }));
+      cluster.must({ op: "atomic", checks: [], changes });
+      damageValue(cluster, A);
+      cluster.failOver();
+      return repairedValue(cluster);
+    },
+    withRule: "new",
+    withoutRule: "damaged",
   },
 
   "N14-reserve": {
