@@ -57,9 +57,10 @@ export class DamagedKeys {
   outlook(peer: Peer, damage: DamageReport | undefined = peer.damage): string | undefined {
     const awaited = this.#withReplicas(damage).map((key) => this.#awaitedNode(peer, key));
     if (awaited.length === 0 || (this.#attempts.get(peer)?.failures ?? 0) >= FAILURES_MAX) return undefined;
-    return awaited.includes(undefined)
-      ? "Its damaged keys are being repaired from the other replicas"
-      : `Its damaged keys are repaired once node ${awaited[0]} is back`;
+    if (awaited.includes(undefined)) return "Its damaged keys are being repaired from the other replicas";
+    // A node that cannot open its directory waits for this one in turn.
+    const down = awaited.find((id) => id !== undefined && this.#epoch.peers.get(id)?.isUnopened !== true);
+    return down && `Its damaged keys are repaired once node ${down} is back`;
   }
 
   *#repair(peer: Peer): Coroutine<void> {
