@@ -7,6 +7,7 @@
 // it as it is, because it is checked before the format's number.
 
 import { createHash } from "node:crypto";
+import { readFileSync } from "node:fs";
 import { type Fields, isObject, jsonIn } from "../json.ts";
 
 const PREFIX = "sha256:";
@@ -24,6 +25,15 @@ export function checkedFields(text: string): Fields | undefined {
   if (checksum !== undefined) return checksum === checksumOf(fields) ? fields : undefined;
   const isRenamed = Object.values(fields).some((value) => typeof value === "string" && value.startsWith(PREFIX));
   return isRenamed ? undefined : fields;
+}
+
+/** None if the file is missing or damaged. */
+export function checkedFieldsInFile(file: string): Fields {
+  try {
+    return checkedFields(readFileSync(file, "utf8")) ?? {};
+  } catch {
+    return {};
+  }
 }
 
 function checksumOf(fields: object): string {

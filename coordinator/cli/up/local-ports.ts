@@ -4,12 +4,12 @@
 // again. A port that another program has taken is replaced by a free one, unless the user named it.
 
 import { once } from "node:events";
-import { readFileSync, renameSync, writeFileSync } from "node:fs";
+import { renameSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import path from "node:path";
 import { DEFAULT_PORT, UP_DIRECTORY } from "../../../shared/client/connection/default-cluster.ts";
 import { KvError } from "../../../shared/errors.ts";
-import { checkedFields, withChecksum } from "../../../shared/process/checked-json.ts";
+import { checkedFieldsInFile, withChecksum } from "../../../shared/process/checked-json.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { hasHiddenListener } from "../../../shared/net/hidden-listener.ts";
 import { DEFAULT_HTTP_PORT, type Seat } from "../flags.ts";
@@ -54,11 +54,7 @@ export function rememberPorts(owner: PortOwner, ports: Partial<Ports>): void {
 
 /** None if the file is missing or damaged, which means the usual ports. */
 function readPorts(): Partial<Record<PortOwner, Partial<Ports>>> {
-  try {
-    return (checkedFields(readFileSync(FILE, "utf8")) ?? {}) as ReturnType<typeof readPorts>;
-  } catch {
-    return {};
-  }
+  return checkedFieldsInFile(FILE) as ReturnType<typeof readPorts>;
 }
 
 /** The first free port of `first`, 100 above, 200 above, … */

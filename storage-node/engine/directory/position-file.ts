@@ -8,9 +8,9 @@
 
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { crc32 } from "node:zlib";
 import type { Incarnation } from "../../../shared/model/record.ts";
-import { fieldsInFile, POSITION_FILE } from "../../../shared/process/data-directory.ts";
+import { checkedFieldsInFile, withChecksum } from "../../../shared/process/checked-json.ts";
+import { POSITION_FILE } from "../../../shared/process/data-directory.ts";
 import { renameFile } from "../../../shared/process/file-system.ts";
 import { clearInterval, setInterval } from "../../../shared/process/timers.ts";
 import type { ControlState, Engine } from "../engine.ts";
@@ -24,22 +24,20 @@ export interface RecordedPosition {
   readonly file: string;
   readonly incarnation: Incarnation;
   readonly position: number;
-  /** Releases up to 0.6.0 write neither this nor a checksum. */
+  /** Releases up to 0.6.0 do not write it. */
   readonly membership?: Membership;
 }
 
 /** The content of the file. */
 export function positionRecord({ position, recovered: { identity, fence, voter } }: PositionSource): object {
   const record = { format: 1, incarnation: identity.incarnation, position, membership: { identity, fence, voter } };
-  return { ...record, checksum: crc32(JSON.stringify(record)) };
+  return withChecksum(record);
 }
 
 /** Those that are intact. @param others Files outside the directory. */
 export function readPositions(directory: string, others: readonly string[] = []): RecordedPosition[] {
   return [join(directory, POSITION_FILE), ...others].flatMap((file) => {
-    const { checksum, ...record } = fieldsInFile(file);
-    const isOld = checksum === undefined && record["membership"] === undefined;
-    if (!isOld && checksum !== crc32(JSON.stringify(record))) return [];
+    const record = checkedFieldsInFile(file);
     const { format, incarnation, position } = record;
     if (format !== 1 || typeof incarnation !== "string" || typeof position !== "number") return [];
     return [{ ...record, file, incarnation: incarnation as Incarnation, position }];
