@@ -1,4 +1,4 @@
-// Heals storage nodes whose table is damaged (N13), one at a time. Single keys are repaired first
+// Heals storage nodes whose files are damaged (N13), one at a time. Single keys are repaired first
 // (damaged-keys.ts), which is usually enough.
 //
 // A damaged node may still have the only intact copy of other keys. So the other nodes scrub first.
@@ -141,7 +141,7 @@ export class Healing {
     const repair = this.#keys.outlook(peer, reported.get(peer));
     if (repair !== undefined) return repair;
     if (held.some(({ members }) => members.length === 1))
-      return "Some keys have no other copy. If only keys fail their checksum, put new values. Otherwise stop it, and run compact --salvage on its directory";
+      return "Some keys have no other copy. If only keys fail their checksum, put new values. Otherwise take a backup if it still serves, then stop it, and run compact --salvage on its directory";
     if ((reported.get(peer) ?? peer.damage)?.hasRoom === false)
       return "It heals once its disk has room for a second copy";
     const isNeeded = (id: NodeId): boolean => slots.some(({ members }) => members.includes(id));

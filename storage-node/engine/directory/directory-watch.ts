@@ -20,7 +20,7 @@ export class LostFilesError extends Error {
   /** @param name Of the file in the directory. Empty: the directory itself. */
   constructor(directory: string, name = "") {
     super(
-      `${join(directory, name)} was deleted, moved or replaced while the node was running. What the node has confirmed is lost, unless you put it back. Start the node with an empty data directory to copy everything from the other replicas`,
+      `${join(directory, name)} was deleted, moved or replaced while the node was running. Put it back if you can: it has confirmed writes. Otherwise see docs/failures.md`,
     );
   }
 }
