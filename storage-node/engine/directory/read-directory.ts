@@ -61,6 +61,7 @@ export async function readContents(
   };
   const read = await readLog({ files, directory, from: meta, replay, log, now: monotonicMs });
   table.isWiped = (slot) => registers.isWiped(slot);
+  table.isHidden = ({ slot = 0, key }) => key !== undefined && !registers.isInTable(slot, key);
   // A cluster may have refilled the node since, with a new log.
   const recorded = readPositions(directory, positionFiles).filter(
     ({ incarnation }) => incarnation === control.identity.incarnation,

@@ -63,6 +63,8 @@ export class GuardedTable {
   readonly scrub: Scrub;
   /** Whether the log deletes a whole slot. */
   isWiped: (slot: number) => boolean = () => false;
+  /** Whether the log has a newer write of a damaged key. */
+  isHidden: (damage: Damage) => boolean = () => false;
   /** Whether the index has all tombstones. */
   indexed = true;
   /** Whether LMDB is writing a transaction to the disk. */
@@ -88,7 +90,13 @@ export class GuardedTable {
       isWiped: (slot: number): boolean => this.isWiped(slot),
       isIndexed: (): boolean => this.indexed,
     };
-    this.scrub = new Scrub({ directory, table, log, release: () => this.release() });
+    this.scrub = new Scrub({
+      directory,
+      table,
+      log,
+      isHidden: (damage) => this.isHidden(damage),
+      release: () => this.release(),
+    });
     this.#reads = new DamagedReads(table.snapshot, this.scrub);
   }
 
