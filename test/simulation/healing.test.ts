@@ -3,9 +3,9 @@
 import { expect, test } from "vitest";
 import { journalNames } from "../../shared/model/journal.ts";
 import { damagedNodes } from "./checkers/damage.ts";
-import { damage } from "./scenarios/damage.ts";
+import { damage, restartWithDamagedLog } from "./scenarios/damage.ts";
 import { damageValue } from "./scripts/healing.ts";
-import { A, B, C, KEY, ScriptedCluster, writes } from "./scripts/script.ts";
+import { A, B, C, KEY, ScriptedCluster, step, writes } from "./scripts/script.ts";
 
 const HEALED_MS = 30_000;
 
@@ -197,4 +197,19 @@ test("a key that is damaged on two of three nodes is left alone, until a put rep
   expect(cluster.stored(C)).toBe(before);
   cluster.put("new");
   expect(damagedNodes(cluster.world)).toEqual([]);
+});
+
+test("a node with a damaged log heals although its own addition waits for it", () => {
+  const cluster = new ScriptedCluster(1, new Set(), {});
+  const { world } = cluster;
+  const address = "127.0.0.1:5004";
+  cluster.put("old");
+  cluster.must({ op: "setreplica", rf: 4 });
+  world.addNode(address);
+  cluster.send({ op: "addnode", node: "D", address });
+  cluster.runUntilSent(step("incoming"));
+  restartWithDamagedLog(world, address);
+  world.runFor(HEALED_MS);
+  expect(damagedNodes(world)).toEqual([]);
+  expect(cluster.stored(address)?.value).toBe("old");
 });

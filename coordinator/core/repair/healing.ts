@@ -96,8 +96,9 @@ export class Healing {
   #next(): Peer | undefined {
     const { timers, peers, state } = this.#epoch;
     const members = state.members.map(({ incarnation }) => incarnation).join();
-    if (state.operations.length > 0 || members !== this.#settled.members)
-      this.#settled = { since: timers.now, members };
+    // An operation may be waiting for a node that cannot open its directory.
+    const isBusy = state.operations.length > 0 && !peers.all().some(({ isUnopened }) => isUnopened);
+    if (isBusy || members !== this.#settled.members) this.#settled = { since: timers.now, members };
     const damaged = peers.all().filter(({ damage }) => damage !== undefined);
     for (const peer of peers.all()) if (!peer.damage) this.#announced.delete(peer);
     for (const peer of damaged.filter((each) => !this.#announced.has(each))) {
@@ -106,7 +107,10 @@ export class Healing {
     }
     if (timers.now - this.#settled.since < SETTLED_MS) return undefined;
     const candidates = this.#ordered && damaged.includes(this.#ordered) ? [this.#ordered] : damaged;
-    return candidates.find((peer) => (peer.up || peer.isUnopened) && this.#obstacle(peer, []) === undefined);
+    // A node that is being removed would join again.
+    const isReady = ({ up, isUnopened, member }: Peer): boolean =>
+      isUnopened ? member.state !== "draining" : up && state.operations.length === 0;
+    return candidates.find((peer) => isReady(peer) && this.#obstacle(peer, []) === undefined);
   }
 
   /** @returns why the node has not taken the order */
