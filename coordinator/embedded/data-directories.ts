@@ -36,7 +36,7 @@ export async function verify(given: string, progress: DirectoryProgress): Promis
     try {
       const { id = "", hasReplicas, damage } = await withNode(directory, progress, verifyLocked);
       const problem = hasReplicas
-        ? "Start the node: it heals if the other replicas are intact. Otherwise see docs/failures.md"
+        ? "If no other node is damaged, start this one: it heals. Otherwise see docs/failures.md"
         : `This is the only copy. ${remedyOf(damage, `./runtime compact ${shellWord(given)} --salvage`)}`;
       const found =
         damage.length === 0

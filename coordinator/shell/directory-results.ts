@@ -34,7 +34,7 @@ export interface SalvagedLog {
   readonly kept: string;
   /** Each gap, with the versions on both sides of it. */
   readonly ranges: readonly { readonly records: number; readonly after?: string; readonly before?: string }[];
-  /** They have lost their latest write. There may be others, whose names cannot be read. */
+  /** They may have lost their latest write. There may be others, whose names cannot be read. */
   readonly keys: readonly string[];
   /** They have lost a write, but have a later one. */
   readonly overwritten: readonly string[];

@@ -137,11 +137,12 @@ function logLines({ kept, ranges, keys, overwritten }: SalvagedLog, style: Style
     names.length === 0 ? [] : [title, ...names.map((key) => `  ${escaped(JSON.stringify(key))}`)];
   return [
     ...gaps.map((line) => style.yellow(line)),
-    ...listed("These keys have lost their latest write:", keys),
+    ...listed("These keys may have lost their latest write:", keys),
     ...listed("These keys have lost a write, but have a later one:", overwritten),
-    "Keys whose names cannot be read are not listed.",
+    "Keys whose names cannot be read are not listed. Deleted ones may be back.",
     style.yellow("Later writes may depend on the lost ones, and a transaction may be incomplete."),
-    `The old log stays in ${escaped(kept)}.`,
+    "Run `tokens`, because a revoked one may be valid again.",
+    `The old log and this report stay in ${escaped(kept)}.`,
   ];
 }
 

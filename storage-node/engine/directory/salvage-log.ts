@@ -4,7 +4,7 @@
 // It may also have had the node's identity, a vote or the roles of slots, which are restored from
 // the newest cluster state that any file has.
 
-import { constants, copyFile, mkdir, open } from "node:fs/promises";
+import { constants, copyFile, mkdir, open, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { decodeState } from "../../../shared/model/cluster-state.ts";
 import { slotOf } from "../../../shared/model/hash.ts";
@@ -39,7 +39,7 @@ export interface LostRange {
 
 export interface LogLoss {
   readonly ranges: readonly LostRange[];
-  /** Keys that have lost their latest write, as far as their names can be read. */
+  /** Keys whose latest write is in a gap, if their names can be read. A journal may still have it. */
   readonly keys: readonly string[];
   /** Keys that have lost a write, but have a later one. */
   readonly overwritten: readonly string[];
@@ -120,9 +120,18 @@ function restoringRecords({ control, membership }: EngineParts, newest: Version)
   return records;
 }
 
-/** Copies, and not links, because the engine reuses the files of its log. */
-export async function keepSegments(directory: string, segments: readonly SegmentFile[], folder: string): Promise<void> {
+/**
+ * Copies, and not links, because the engine reuses the files of its log.
+ * @param loss It is stored, too: the command may be killed before it prints that.
+ */
+export async function keepSegments(
+  directory: string,
+  segments: readonly SegmentFile[],
+  folder: string,
+  loss: LogLoss,
+): Promise<void> {
   await mkdir(folder, { mode: 0o700 });
+  await writeFile(join(folder, "report"), `${JSON.stringify(loss)}\n`, { mode: 0o600, flush: true });
   for (const name of segments.map(({ number }) => segmentName(number))) {
     await copyFile(join(directory, name), join(folder, name), constants.COPYFILE_FICLONE);
     const copy = await open(join(folder, name), "r+");

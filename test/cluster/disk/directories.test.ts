@@ -41,6 +41,7 @@ test("salvage names the versions around each gap, and the keys in it", async () 
   expect(out).toContain(`between version ${versions[0]} and version ${versions[2]}.`);
   expect(out).toContain(`between version ${versions[2]} and its end.`);
   expect(out).toMatch(/latest write:\n {2}"c"\n.*a later one:\n {2}"b"\n.*Later writes may depend/s);
+  expect(JSON.parse(fs.readFileSync(node("before-salvage-1/report"), "utf8"))).toMatchObject({ keys: ["c"] });
   await using kv = await open(store(), PATIENT);
   expect([(await kv.get("b"))?.text(), await kv.get("c")]).toEqual(["<value 2>", null]);
 });
