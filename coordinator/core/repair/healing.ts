@@ -127,8 +127,18 @@ export class Healing {
     const [slots, stamps] = [held.map(({ slot }) => slot), held.map(({ stamp }) => stamp)];
     const seeds = [leading.address, ...others.map(({ member }) => member.address)].slice(0, SEEDS_MAX);
     const { address, weight, zone } = peer.member;
+    const keepsFiles = others.some(({ member }) => member.oldDataAccepted !== undefined);
     this.#ordered = peer;
-    const result = yield* peers.orderToHeal(peer, { op: "heal", slots, stamps, address, weight, zone, seeds });
+    const result = yield* peers.orderToHeal(peer, {
+      op: "heal",
+      slots,
+      stamps,
+      address,
+      weight,
+      zone,
+      seeds,
+      keepsFiles,
+    });
     if (result.status === "error") return `it has not begun yet: ${String(result.message)}`;
     this.#notice(`node ${peer.id} starts empty, and copies everything from the other replicas`);
     return undefined;

@@ -40,6 +40,7 @@ export interface Rejoin {
   readonly zone?: string | undefined;
   /** Addresses of the leader and of other nodes. */
   readonly seeds: readonly string[];
+  readonly keepsFiles?: boolean | undefined;
 }
 
 /** @throws DirectoryInUseError if a running process uses the directory */
@@ -101,6 +102,15 @@ export async function deleteDamagedData(directory: string): Promise<void> {
     for (const name of readdirSync(folder)) if (name !== NOTE_FILE) await removeDirectory(join(folder, name));
     await removeDirectory(folder);
   }
+}
+
+/** Leaves the files to the operator, like restored ones. @returns where they are now */
+export function keepDamagedData(directory: string): string[] {
+  return healingFolders(directory).map((folder) => {
+    const aside = freeName(directory, RESTORED);
+    renameSync(folder, aside);
+    return aside;
+  });
 }
 
 /** A path in the directory that does not exist yet: the name, and a number. */

@@ -111,6 +111,16 @@ test("three stopped nodes each have a damaged log: the manual's steps recover al
     await processes.call({ op: "repair" });
     await cluster.expectRightAnswers();
     await cluster.expectThreeIntactCopies([]);
+
+    cluster.note("C is damaged again, and keeps its files, because A and B may lack what they have");
+    const value = await cluster.writeAlone("damaged at C");
+    await processes.kill("C", "SIGTERM");
+    cluster.flipValue("C", value, random);
+    await processes.startNode("C");
+    await cluster.settled();
+    const kept = `${processes.dataOf("C")}/before-restored-1`;
+    expect(fs.readdirSync(kept)).toContain("format.json");
+    fs.rmSync(kept, { recursive: true });
   });
 });
 
