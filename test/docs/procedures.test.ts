@@ -22,9 +22,32 @@ async function startServer(terminal: Terminal, command = "false"): Promise<Runni
 }
 
 function failureCommands(terminal: Terminal): Readonly<Record<string, string | undefined>> {
-  const [patient, replace, verify, verifyFolder, salvage, compact, recover, giveUpB, giveUpC, acceptOldData] =
-    terminal.commandsOf("docs/failures.md", 10);
-  return { patient, replace, verify, verifyFolder, salvage, compact, recover, giveUpB, giveUpC, acceptOldData };
+  const [
+    patient,
+    replace,
+    verify,
+    verifyFolder,
+    salvage,
+    salvageLog,
+    compact,
+    recover,
+    giveUpB,
+    giveUpC,
+    acceptOldData,
+  ] = terminal.commandsOf("docs/failures.md", 11);
+  return {
+    patient,
+    replace,
+    verify,
+    verifyFolder,
+    salvage,
+    salvageLog,
+    compact,
+    recover,
+    giveUpB,
+    giveUpC,
+    acceptOldData,
+  };
 }
 
 // Each test continues with the cluster that the one before has left.
@@ -144,13 +167,16 @@ test("failures.md: a coordinator starts with a longer election timeout", async (
 
 test("failures.md: a closed store is verified, salvaged and compacted", async () => {
   await using terminal = await Terminal.open();
-  const { verifyFolder, salvage, compact } = failureCommands(terminal);
+  const { verifyFolder, salvage, salvageLog, compact } = failureCommands(terminal);
   const directory = path.join(terminal.folder, "data");
   {
     await using kv = await open(directory, PATIENT);
     await kv.put("apple", "123");
   }
   expect(await terminal.shell(verifyFolder)).toContain("intact");
+  const log = path.join(directory, "up/A/log-0000000001");
+  fs.writeFileSync(log, "not the first batch", { flag: "r+" });
+  expect(await terminal.shell(salvageLog)).toContain("records of the log");
   await terminal.shell(`${salvage}\n${compact}`);
   await using kv = await open(directory, PATIENT);
   expect((await kv.get("apple"))?.text()).toBe("123");
