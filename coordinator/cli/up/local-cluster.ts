@@ -294,6 +294,7 @@ export class LocalCluster {
       const moved = member !== undefined && member.address !== node.address;
       if (blank || moved) await this.#join(node, { lostData: blank && member !== undefined });
       else if (!member && !unfinished.includes(node.id)) removed.add(node);
+      if (moved) await this.#members([node]); // the leader has the new address, but no connection yet
       void this.#startPartner(); // the cluster has to exist before it can have a standby
     }
     for (const { id } of removed) {
