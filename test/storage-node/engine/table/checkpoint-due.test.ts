@@ -50,6 +50,19 @@ test.each([
   await checkpointed();
 });
 
+test("a replayed memtable that is too full for any write is checkpointed without one", async () => {
+  const limits = { ...SMALL_LIMITS, memtableBytesMax: NEVER, walBytesMax: NEVER, walRecordsMax: NEVER };
+  harness = await DiskHarness.open({ limits });
+  const count = RECORDS + Math.ceil(limits.batchBytesMax / TEXT.length);
+  await writes(count, count);
+  await harness.crash();
+  limits.memtableBytesMax = TEXT.length;
+  await harness.reopen();
+  expect(harness.engine.accepts(1)).toBe(false);
+  await harness.engine.checkpointed();
+  expect(harness.engine.accepts(1)).toBe(true);
+});
+
 test("while a checkpoint runs, the next memtable may fill up only as fast as the checkpoint advances", async () => {
   const { memtableBytesMax } = SMALL_LIMITS;
   let proceed: (() => void) | undefined;
