@@ -1,5 +1,5 @@
 // The TCP server of a node that cannot open its directory (core/damaged-node.ts). It holds the
-// directory's lock, and changes no file.
+// directory's lock, and changes no data.
 
 import { readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
