@@ -91,12 +91,15 @@ const SAMPLES: Record<keyof typeof RULES, Sample> = {
       file("coordinator/http/b.ts", 'import { x } from "../core/x.ts";'),
     ],
   },
-  backupIsBelowTheShell: {
+  noImportRunsUpwards: {
     bad: [
-      file("coordinator/backup/a.ts", 'import type { x } from "../shell/x.ts";'),
-      file("coordinator/backup/folder/b.ts", 'import { x } from "../../cli/x.ts";'),
+      file("coordinator/embedded/a.ts", 'import type { x } from "../shell/x.ts";'),
+      file("coordinator/shell/io/b.ts", 'await import("../../cli/x.ts");'),
+      file("storage-node/engine/c.ts", 'import { x } from "../server.ts";'),
+      file("shared/d.ts", 'import { x } from "./model/x.ts";'),
+      file("coordinator/new/e.ts", ""),
     ],
-    complaints: 2,
+    complaints: 5,
     good: [file("coordinator/shell/a.ts", 'import { x } from "../backup/x.ts";')],
   },
   citedFilesExist: {

@@ -53,8 +53,11 @@ function isImpure(specifier: string, target: string): boolean {
   return OURS.includes(topOf(target)) && !PURE.some((folder) => folder.test(target));
 }
 
-/** `holdfast/testing` and `holdfast/embedded` run coordinators and storage nodes in one process. */
-const BOTH_HALVES = /^coordinator\/(?:testing\/test-cluster\.ts$|embedded\/)/;
+/**
+ * `holdfast/testing` and `holdfast/embedded` run coordinators and storage nodes in one process, and
+ * `verify` and `compact` open the files of a node.
+ */
+const BOTH_HALVES = /^coordinator\/(?:testing\/test-cluster\.ts$|embedded\/|cli\/data-directories\.ts$)/;
 
 /** The two programs may import `shared`, and nothing from each other. */
 export const importsPointOneWay: Rule = (files) =>
@@ -72,19 +75,31 @@ export const clientsStayOutside: Rule = (files) =>
     .filter((file) => isOurs(file) && /^coordinator\/(?:redis|shell|backup)\//.test(file.path))
     .flatMap((file) =>
       importsOf(file)
-        .filter(({ target }) => /^coordinator\/(?:core|server)\//.test(target))
+        .filter(({ target }) => /^coordinator\/(?:core|server|embedded)\//.test(target))
         .map(({ target }) => `${file.path}: imports ${target}, although it is a client of the cluster`),
     );
 
-/** The shell restores backups, so the backup knows nothing of the shell or the command line. */
-export const backupIsBelowTheShell: Rule = (files) =>
-  files
-    .filter((file) => isOurs(file) && file.path.startsWith("coordinator/backup/"))
-    .flatMap((file) =>
-      importsOf(file)
-        .filter(({ target }) => /^coordinator\/(?:shell|cli)\//.test(target))
-        .map(({ target }) => `${file.path}: imports ${target}, whose folder imports the backup`),
-    );
+/** The folders of each part, from the bottom up. `.` stands for the files beside them. */
+const LAYERS: Readonly<Record<string, readonly string[]>> = {
+  shared: [".", "model metrics protocol", "net process", "client"],
+  "storage-node": ["engine", "core", "."],
+  coordinator: ["core", "server", "backup", "redis", "http", "embedded", "testing", "shell", "cli", "."],
+};
+
+function layerOf(path: string): number {
+  const [top = "", folder = "", ...rest] = path.split("/");
+  return LAYERS[top]?.findIndex((layer) => layer.split(" ").includes(rest.length > 0 ? folder : ".")) ?? -1;
+}
+
+/** A file imports only from its own layer and from those below it. */
+export const noImportRunsUpwards: Rule = (files) =>
+  files.filter(isOurs).flatMap((file) => {
+    const layer = layerOf(file.path);
+    if (layer < 0) return [`${file.path}: its folder is missing in LAYERS`];
+    return importsOf(file)
+      .filter(({ target }) => topOf(target) === topOf(file.path) && layerOf(target) > layer)
+      .map(({ target }) => `${file.path}: imports ${target}, which is in a layer above it`);
+  });
 
 const COMMENT_LINE = /^\s*(?:\/\/|\/?\*)/;
 const CITED_FILE = /(?<![\w/.*>-])[\w./-]*\w(?<!\.d)\.ts\b/g;
@@ -254,7 +269,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   pureFoldersArePure,
   importsPointOneWay,
   clientsStayOutside,
-  backupIsBelowTheShell,
+  noImportRunsUpwards,
   citedFilesExist,
   noCycles,
   noBarrels,

@@ -20,6 +20,7 @@ import { UsageError } from "../failure.ts";
 import { SERVE_REDIS_FILE } from "../import/decode-lines.ts";
 import { withoutLogin } from "../text.ts";
 import { parseIsoTime, parseRestoreTime } from "./moment.ts";
+import type { ShellOptions } from "./options.ts";
 
 interface StandardStreams {
   readonly input: Readable;
@@ -29,7 +30,10 @@ interface StandardStreams {
 /**
  * @param standard What `-` means. Undefined in a session, where standard input has the commands.
  */
-export function shellFiles(standard: StandardStreams | undefined): ShellFiles {
+export function shellFiles(
+  standard: StandardStreams | undefined,
+  directories: ShellOptions["directories"] = noDirectories,
+): ShellFiles {
   const inUse = (file: string): UsageError =>
     new UsageError(`${file} does not work in a session`, { hint: "use a file, or a single command: ./runtime …" });
   const chunksOf = async function* (typed: string): AsyncGenerator<Uint8Array> {
@@ -76,11 +80,9 @@ export function shellFiles(standard: StandardStreams | undefined): ShellFiles {
     chunks: chunksOf,
     pastState: openBackup,
     isoTime: parseIsoTime,
-    // Loaded lazily, because they need LMDB.
-    verify: async (typed, progress) =>
-      await (await import("../../embedded/data-directories.ts")).verify(withHome(typed), progress),
+    verify: async (typed, progress) => await (await directories()).verify(withHome(typed), progress),
     compact: async function* (typed, salvage, progress) {
-      yield* (await import("../../embedded/data-directories.ts")).compact(withHome(typed), salvage, progress);
+      yield* (await directories()).compact(withHome(typed), salvage, progress);
     },
     isRepeatable: async (typed) => {
       // Reading it reports the error.
@@ -88,6 +90,10 @@ export function shellFiles(standard: StandardStreams | undefined): ShellFiles {
       return typed !== "-" && found?.isFile() === true;
     },
   };
+}
+
+function noDirectories(): never {
+  throw new UsageError("this shell cannot open data directories");
 }
 
 /**

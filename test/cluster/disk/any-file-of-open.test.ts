@@ -6,7 +6,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { expect, onTestFailed, test } from "vitest";
-import { compact, verify } from "../../../coordinator/embedded/data-directories.ts";
+import { compact, verify } from "../../../coordinator/cli/data-directories.ts";
 import type { Salvage } from "../../../coordinator/shell/directory-results.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import { damageAnyOf, filesBelow, looksNewer, oneOf } from "../../support/engine/any-file.ts";

@@ -7,7 +7,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
-import { compact, verify } from "../../../coordinator/embedded/data-directories.ts";
+import { compact, verify } from "../../../coordinator/cli/data-directories.ts";
 import { fencingTokenOf } from "../../../shared/client/lock.ts";
 import { HEADER_BYTES, readBatch } from "../../../storage-node/engine/wal/format.ts";
 import { segmentNumber } from "../../../storage-node/engine/wal/segments.ts";

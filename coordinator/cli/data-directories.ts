@@ -21,7 +21,7 @@ import {
 import { damageText, remedyOf } from "../../storage-node/engine/table/damage.ts";
 import { isNoSpace } from "../../storage-node/engine/wal/files.ts";
 import { fileNamed } from "../backup/folder/format.ts";
-import { positionFilesOf } from "./damage.ts";
+import { positionFilesOf } from "../embedded/damage.ts";
 import type { CompactedDirectory, DirectoryProgress, VerifiedDirectory } from "../shell/directory-results.ts";
 import { UsageError } from "../shell/failure.ts";
 
