@@ -10,7 +10,7 @@ import type { Session } from "../../shared/client/connection/session.ts";
 import { KvError } from "../../shared/errors.ts";
 import { type Application, parseApplications } from "../../shared/model/applications.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
-import { checkFitsLine, isSameTable } from "../../shared/protocol/application-transfer.ts";
+import { checkFitsLine, isSameTable } from "../../shared/protocol/applications/application-transfer.ts";
 
 const LEADER_MS = 1_000;
 /** A large table may have to cross a slow link. */

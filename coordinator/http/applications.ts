@@ -8,7 +8,7 @@ import { KvError } from "../../shared/errors.ts";
 import { APP_NAME_CHARS_MAX, SCAN_LIMIT_MAX } from "../../shared/limits.ts";
 import { checkName } from "../../shared/model/applications.ts";
 import { hasAppToken } from "../../shared/model/token-text.ts";
-import { appNamed, appRows } from "../../shared/protocol/app-rows.ts";
+import { appNamed, appRows } from "../../shared/protocol/applications/app-rows.ts";
 import { type Backend, fieldsOf, type RawAnswer } from "./backend.ts";
 import type { Route } from "./routes.ts";
 import { closed, type Schema } from "./schemas.ts";

@@ -2,7 +2,7 @@
 // tokens. Its tokens open the keys below its prefix, and nothing else.
 //
 // The table has only a hash of each token. It is immutable: every change returns a new list.
-// shared/protocol/boundary.ts checks requests against it.
+// shared/protocol/applications/boundary.ts checks requests against it.
 
 import { badRequest, KvError } from "../errors.ts";
 import {

@@ -11,7 +11,7 @@ import { appIdentity } from "../../shared/net/auth.ts";
 import { tableOf } from "../../shared/model/cluster-state.ts";
 import { slotOf } from "../../shared/model/hash.ts";
 import { journalNames } from "../../shared/model/journal.ts";
-import { idScope } from "../../shared/protocol/boundary.ts";
+import { idScope } from "../../shared/protocol/applications/boundary.ts";
 import { NODE_REQUESTS, SLOT_OPS } from "../../shared/protocol/node-messages.ts";
 import {
   type FieldSpec,

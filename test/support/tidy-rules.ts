@@ -10,6 +10,7 @@ export type Rule = (files: readonly SourceFile[]) => string[];
 
 const OURS = ["shared", "storage-node", "coordinator"];
 const LINES_MAX = 600;
+const FOLDER_FILES_MAX = 24;
 
 /**
  * Files that only decide, and use no sockets, files, clocks or random numbers. The linter has the
@@ -236,6 +237,13 @@ export const noLongFiles: Rule = (files) =>
     .filter((file) => isScript(file) && file.text.trimEnd().split("\n").length > LINES_MAX)
     .map((file) => `${file.path}: has more than ${LINES_MAX} lines. Split it into files with one job each`);
 
+export const noCrowdedFolders: Rule = (files) => {
+  const folders = files.map(({ path }) => path.replace(/[^/]*$/, "")).filter((path) => OURS.includes(topOf(path)));
+  return [...new Set(folders)]
+    .filter((folder) => folders.filter((other) => other === folder).length > FOLDER_FILES_MAX)
+    .map((folder) => `${folder}: has more than ${FOLDER_FILES_MAX} files. Give related ones a folder of their own`);
+};
+
 /** Every file begins with a comment that says what it does. Test files have names for that. */
 export const everyFileHasAHeader: Rule = (files) =>
   files
@@ -281,6 +289,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   noSwitchesForTests,
   testsShareTheirHelpers,
   noLongFiles,
+  noCrowdedFolders,
   everyFileHasAHeader,
   errorCodesAreUsed,
   lockfileNamesNoSource,

@@ -9,7 +9,7 @@
 import { createHash } from "node:crypto";
 import { KvError } from "../../../shared/errors.ts";
 import { type Application, parseApplications } from "../../../shared/model/applications.ts";
-import { isSameTable } from "../../../shared/protocol/application-transfer.ts";
+import { isSameTable } from "../../../shared/protocol/applications/application-transfer.ts";
 import type { SavedApplications } from "../snapshot.ts";
 import { APPLICATIONS_FILE, replaceFile } from "./file-writer.ts";
 import { fingerprintOf, FolderReader, isMissing, isSystemError } from "./reader.ts";

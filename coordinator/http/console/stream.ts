@@ -10,7 +10,7 @@ import { sleep } from "../../../shared/process/timers.ts";
 import type { Backend } from "../backend.ts";
 import { isFromCoordinator } from "../callers.ts";
 import type { ProcessMetrics } from "../prometheus.ts";
-import { askLeader, leaderHttpOf } from "../proxy.ts";
+import { askLeader, leaderHttpOf } from "../leader/proxy.ts";
 import { beginEvents } from "../watch.ts";
 import { Feed, frameText } from "./feed.ts";
 

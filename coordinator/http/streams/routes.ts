@@ -11,7 +11,7 @@ import { type MemoryBudget, Reservation } from "../../../shared/net/memory-budge
 import { parsedBytes } from "../../../shared/net/parsed-bytes.ts";
 import { clearTimeout, setTimeout } from "../../../shared/process/timers.ts";
 import { tokenOf } from "../callers.ts";
-import type { LibraryClients, StreamLease } from "../clients.ts";
+import type { LibraryClients, StreamLease } from "../leader/clients.ts";
 import { refuseCondition } from "../keys.ts";
 import type { Route } from "../routes.ts";
 import { MESSAGE_BODY, STREAM_ADD_QUERY, STREAM_READ_QUERY } from "../schemas.ts";

@@ -20,7 +20,7 @@ import { TimeSlice } from "../../../shared/process/time-slice.ts";
 import { clearInterval, clearTimeout, nextIteration, setInterval, setTimeout } from "../../../shared/process/timers.ts";
 import { problemOf } from "../answers.ts";
 import { countWithOutput } from "../client-memory.ts";
-import type { StreamLease } from "../clients.ts";
+import type { StreamLease } from "../leader/clients.ts";
 import { beginEvents, positionEvent, RETRY_MS } from "../watch.ts";
 import { asJsonPage, type JsonMessage } from "./json-pages.ts";
 

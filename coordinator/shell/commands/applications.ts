@@ -5,8 +5,8 @@
 // it ever appears.
 
 import { KvError } from "../../../shared/errors.ts";
-import type { AppStatus, NewTokenAnswer } from "../../../shared/protocol/application-messages.ts";
-import { appNamed, appRows, type AppRow } from "../../../shared/protocol/app-rows.ts";
+import type { AppStatus, NewTokenAnswer } from "../../../shared/protocol/applications/application-messages.ts";
+import { appNamed, appRows, type AppRow } from "../../../shared/protocol/applications/app-rows.ts";
 import type { Arguments, ArgumentSpec, CommandSpec, Reply, ShellContext } from "../command.ts";
 import { throwIfCancelled } from "../failure.ts";
 import { required, withoutId } from "../parse.ts";

@@ -5,7 +5,7 @@
 // the backup, as the original one does.
 import { KvError } from "../../../shared/errors.ts";
 import type { Application } from "../../../shared/model/applications.ts";
-import { checkFitsLine, isSameTable } from "../../../shared/protocol/application-transfer.ts";
+import { checkFitsLine, isSameTable } from "../../../shared/protocol/applications/application-transfer.ts";
 import type { SavedApplications } from "../../backup/snapshot.ts";
 import type { ShellContext } from "../command.ts";
 import { countOf } from "../text.ts";

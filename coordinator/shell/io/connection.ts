@@ -18,7 +18,7 @@ import { hiddenPrefix } from "../../../shared/model/applications.ts";
 import { isEmbeddedAddress } from "../../../shared/model/embedded-address.ts";
 import { monotonicMs, wallClockMs } from "../../../shared/process/clock.ts";
 import type { AnswerTo, CoordinatorMessage } from "../../../shared/protocol/client-messages.ts";
-import { HiddenPrefix } from "../../../shared/protocol/hidden-prefix.ts";
+import { HiddenPrefix } from "../../../shared/protocol/applications/hidden-prefix.ts";
 import { isOperation, OPERATIONS } from "../../../shared/protocol/operations.ts";
 import type { Connection } from "../command.ts";
 import { messageOf } from "../failure.ts";

@@ -12,7 +12,7 @@ import { HTTP_TIMEOUTS, startHttp, type HttpOptions, type HttpServer } from "../
 import { localBackend, type OpenLocal } from "../../../coordinator/http/backend.ts";
 import { EventLog } from "../../../coordinator/http/events.ts";
 import type { ProcessMetrics } from "../../../coordinator/http/prometheus.ts";
-import { leaderHttpOf } from "../../../coordinator/http/proxy.ts";
+import { leaderHttpOf } from "../../../coordinator/http/leader/proxy.ts";
 import { VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
 import { NodeServer } from "../../../storage-node/server.ts";
 import { ELECTION_TIMEOUT_MS } from "../../support/patient.ts";

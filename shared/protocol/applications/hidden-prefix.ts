@@ -3,10 +3,10 @@
 //
 // This is not the boundary. Keys on the wire are whole, and the coordinator checks them.
 
-import { KvError } from "../errors.ts";
-import { KEY_BYTES_MAX } from "../limits.ts";
-import { utf8Bytes } from "../model/record.ts";
-import { type FieldSpec, isOperation, OPERATIONS } from "./operations.ts";
+import { KvError } from "../../errors.ts";
+import { KEY_BYTES_MAX } from "../../limits.ts";
+import { utf8Bytes } from "../../model/record.ts";
+import { type FieldSpec, isOperation, OPERATIONS } from "../operations.ts";
 
 type Fields = Readonly<Record<string, unknown>>;
 

@@ -1,9 +1,9 @@
 // What `follow`, `switchover` and `restore` share to move a table of applications between clusters,
 // with the operations `exportapps` and `importapps`.
-import { KvError } from "../errors.ts";
-import { lineBytesMax } from "../limits.ts";
-import type { Application } from "../model/applications.ts";
-import { utf8Bytes } from "../model/record.ts";
+import { KvError } from "../../errors.ts";
+import { lineBytesMax } from "../../limits.ts";
+import type { Application } from "../../model/applications.ts";
+import { utf8Bytes } from "../../model/record.ts";
 
 /** For the other fields of `importapps`. */
 const ENVELOPE_BYTES = 128;

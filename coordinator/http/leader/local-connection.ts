@@ -2,12 +2,12 @@
 //
 // Requests are parsed from the session's lines. Answers are passed on as objects.
 
-import type { SessionConnection } from "../../shared/client/connection/session.ts";
-import type { ConnectionHandlers } from "../../shared/net/connection.ts";
-import { queueMicrotask } from "../../shared/process/timers.ts";
-import type { Presented } from "../../shared/protocol/callers.ts";
-import type { LocalClient } from "../server/client-connections.ts";
-import type { OpenLocal, RawAnswer } from "./backend.ts";
+import type { SessionConnection } from "../../../shared/client/connection/session.ts";
+import type { ConnectionHandlers } from "../../../shared/net/connection.ts";
+import { queueMicrotask } from "../../../shared/process/timers.ts";
+import type { Presented } from "../../../shared/protocol/callers.ts";
+import type { LocalClient } from "../../server/client-connections.ts";
+import type { OpenLocal, RawAnswer } from "../backend.ts";
 
 export class LocalConnection implements SessionConnection {
   readonly bufferedBytes = 0;

@@ -9,21 +9,21 @@
 // Only authenticated requests get here, so the number of tokens bounds the number of clients.
 
 import type { IncomingMessage } from "node:http";
-import { KvClient } from "../../shared/client/client.ts";
-import { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
-import { type OpenSession, openSession } from "../../shared/client/connection/session.ts";
-import { OperationIds } from "../../shared/client/requests/operation-ids.ts";
-import type { RetryContext } from "../../shared/client/requests/retry-loop.ts";
-import { RetryBudget } from "../../shared/client/requests/retry.ts";
-import { KvError } from "../../shared/errors.ts";
-import { DEADLINE_MS_DEFAULT } from "../../shared/limits.ts";
-import type { Credentials } from "../../shared/net/auth.ts";
-import { tokenIn } from "../../shared/net/http-auth.ts";
-import type { Security } from "../../shared/net/security.ts";
-import { monotonicMs } from "../../shared/process/clock.ts";
-import { clearTimeout, setTimeout } from "../../shared/process/timers.ts";
-import { localBackend, type OpenLocal } from "./backend.ts";
-import { appOf, callerOf, type Sent, tokenOf } from "./callers.ts";
+import { KvClient } from "../../../shared/client/client.ts";
+import { LeaderFinder } from "../../../shared/client/connection/leader-finder.ts";
+import { type OpenSession, openSession } from "../../../shared/client/connection/session.ts";
+import { OperationIds } from "../../../shared/client/requests/operation-ids.ts";
+import type { RetryContext } from "../../../shared/client/requests/retry-loop.ts";
+import { RetryBudget } from "../../../shared/client/requests/retry.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { DEADLINE_MS_DEFAULT } from "../../../shared/limits.ts";
+import type { Credentials } from "../../../shared/net/auth.ts";
+import { tokenIn } from "../../../shared/net/http-auth.ts";
+import type { Security } from "../../../shared/net/security.ts";
+import { monotonicMs } from "../../../shared/process/clock.ts";
+import { clearTimeout, setTimeout } from "../../../shared/process/timers.ts";
+import { localBackend, type OpenLocal } from "../backend.ts";
+import { appOf, callerOf, type Sent, tokenOf } from "../callers.ts";
 import { LocalConnection } from "./local-connection.ts";
 
 /** The seed of every client. It leads, or names the leader. */

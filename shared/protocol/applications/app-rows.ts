@@ -1,10 +1,10 @@
 // The list of applications that the shell and REST show: the table from the cluster state, joined
 // with the sizes and rates that the nodes report. The list must work while those cannot be had.
 
-import { KvError } from "../errors.ts";
-import { checkName } from "../model/applications.ts";
+import { KvError } from "../../errors.ts";
+import { checkName } from "../../model/applications.ts";
 import type { AppStatus } from "./application-messages.ts";
-import type { AnswerTo, CoordinatorMessage } from "./client-messages.ts";
+import type { AnswerTo, CoordinatorMessage } from "../client-messages.ts";
 
 /** A figure is null if it is not known. */
 export interface AppRow extends AppStatus {

@@ -4,20 +4,20 @@
 // and a deadline (C15). Every other message gets a connection of its own, because closing that is
 // what ends a watch or a report of progress. It is only resent if it has had no effect.
 
-import { checkFitsLine } from "../../shared/client/connection/line-fit.ts";
-import type { Session } from "../../shared/client/connection/session.ts";
-import { KeyOrder } from "../../shared/client/requests/per-key-ordering.ts";
-import { RetryLoop } from "../../shared/client/requests/retry-loop.ts";
-import { retryTransient } from "../../shared/client/requests/retry-transient.ts";
-import { isAboutKey, mayChange } from "../../shared/client/requests/retry.ts";
-import { errorAnswer, KvError } from "../../shared/errors.ts";
-import { DEADLINE_MS_MAX } from "../../shared/limits.ts";
-import { monotonicMs, wallClockMs } from "../../shared/process/clock.ts";
-import { clearInterval, setInterval } from "../../shared/process/timers.ts";
-import type { CoordinatorMessage } from "../../shared/protocol/client-messages.ts";
-import { isBatchable } from "../../shared/protocol/operations.ts";
-import { mayRead } from "../../shared/protocol/roles.ts";
-import type { OpenLocal } from "./backend.ts";
+import { checkFitsLine } from "../../../shared/client/connection/line-fit.ts";
+import type { Session } from "../../../shared/client/connection/session.ts";
+import { KeyOrder } from "../../../shared/client/requests/per-key-ordering.ts";
+import { RetryLoop } from "../../../shared/client/requests/retry-loop.ts";
+import { retryTransient } from "../../../shared/client/requests/retry-transient.ts";
+import { isAboutKey, mayChange } from "../../../shared/client/requests/retry.ts";
+import { errorAnswer, KvError } from "../../../shared/errors.ts";
+import { DEADLINE_MS_MAX } from "../../../shared/limits.ts";
+import { monotonicMs, wallClockMs } from "../../../shared/process/clock.ts";
+import { clearInterval, setInterval } from "../../../shared/process/timers.ts";
+import type { CoordinatorMessage } from "../../../shared/protocol/client-messages.ts";
+import { isBatchable } from "../../../shared/protocol/operations.ts";
+import { mayRead } from "../../../shared/protocol/roles.ts";
+import type { OpenLocal } from "../backend.ts";
 import type { Lease } from "./clients.ts";
 
 type Message = CoordinatorMessage & { readonly timeoutMs?: number };

@@ -4,14 +4,14 @@
 // keys are checked after parsing, so that exactly what runs is what was checked, in whichever form
 // it came. The checks follow from operations.ts, and allocate nothing.
 
-import { KvError } from "../errors.ts";
-import type { Grant } from "../model/applications.ts";
-import { hash32 } from "../model/hash.ts";
-import type { BatchableRequest } from "./client-messages.ts";
-import type { Fields, Mutable } from "./fields.ts";
-import type { NodeRequest } from "./node-messages.ts";
-import { type FieldSpec, isOperation, OPERATION_NAMES, OPERATIONS, type OperationSpec } from "./operations.ts";
-import type { Port } from "./roles.ts";
+import { KvError } from "../../errors.ts";
+import type { Grant } from "../../model/applications.ts";
+import { hash32 } from "../../model/hash.ts";
+import type { BatchableRequest } from "../client-messages.ts";
+import type { Fields, Mutable } from "../fields.ts";
+import type { NodeRequest } from "../node-messages.ts";
+import { type FieldSpec, isOperation, OPERATION_NAMES, OPERATIONS, type OperationSpec } from "../operations.ts";
+import type { Port } from "../roles.ts";
 
 /** An operation that applications may use, with its fields by how they are checked. */
 interface Rule {

@@ -4,11 +4,11 @@
 import { request as httpRequest, type IncomingMessage, type RequestOptions } from "node:http";
 import { request as httpsRequest } from "node:https";
 import type { FastifyReply } from "fastify";
-import { KvError } from "../../shared/errors.ts";
-import { parseAddress } from "../../shared/model/address.ts";
-import { lookupHost } from "../../shared/net/lookup.ts";
-import { tlsClientOptions, type TlsMaterial } from "../../shared/net/sockets.ts";
-import { FROM_COORDINATOR } from "./callers.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { parseAddress } from "../../../shared/model/address.ts";
+import { lookupHost } from "../../../shared/net/lookup.ts";
+import { tlsClientOptions, type TlsMaterial } from "../../../shared/net/sockets.ts";
+import { FROM_COORDINATOR } from "../callers.ts";
 
 interface ProxyOptions {
   readonly tls: TlsMaterial | undefined;

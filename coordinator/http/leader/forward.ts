@@ -12,17 +12,17 @@
 // (to-leader.ts). A request from another coordinator is never forwarded, which prevents loops.
 
 import type { FastifyReply } from "fastify";
-import { retryTransient } from "../../shared/client/requests/retry-transient.ts";
-import { KvError } from "../../shared/errors.ts";
-import { DEADLINE_MS_MAX } from "../../shared/limits.ts";
-import type { TlsMaterial } from "../../shared/net/sockets.ts";
-import { monotonicMs } from "../../shared/process/clock.ts";
-import { type Backend, redirectBackend } from "./backend.ts";
-import { isFromCoordinator, wantsForwarding } from "./callers.ts";
+import { retryTransient } from "../../../shared/client/requests/retry-transient.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { DEADLINE_MS_MAX } from "../../../shared/limits.ts";
+import type { TlsMaterial } from "../../../shared/net/sockets.ts";
+import { monotonicMs } from "../../../shared/process/clock.ts";
+import { type Backend, redirectBackend } from "../backend.ts";
+import { isFromCoordinator, wantsForwarding } from "../callers.ts";
 import type { Lease, LibraryClients } from "./clients.ts";
-import type { PlainReply, PlainRequest, PlainRoute } from "./plain.ts";
+import type { PlainReply, PlainRequest, PlainRoute } from "../plain.ts";
 import { askLeader, leaderHttpOf, passBack } from "./proxy.ts";
-import type { Route } from "./routes.ts";
+import type { Route } from "../routes.ts";
 import { openAtLeader, withLeader } from "./to-leader.ts";
 
 /** The wait for the HTTP address of a new leader, which may have none. */

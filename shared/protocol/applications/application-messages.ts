@@ -1,6 +1,6 @@
 // The answers to the operations on applications and their tokens. operations.ts has the requests.
 
-import type { Application } from "../model/applications.ts";
+import type { Application } from "../../model/applications.ts";
 
 interface Ok {
   readonly id: number;
