@@ -3,8 +3,7 @@
 
 import { existsSync } from "node:fs";
 import path from "node:path";
-import { CONNECTION, type OpenSession, openSession } from "../../shared/client/connection/session.ts";
-import { KvError } from "../../shared/errors.ts";
+import { CONNECTION, type OpenSession, openSession, unreachable } from "../../shared/client/connection/session.ts";
 import { DEADLINE_MS_DEFAULT } from "../../shared/limits.ts";
 import { NdjsonConnection } from "../../shared/net/connection.ts";
 import { SECRET_FILE, SHARED_SOCKET } from "../../shared/process/data-directory.ts";
@@ -26,13 +25,14 @@ export const openAnySession: OpenSession = (address, options = {}) => {
 };
 
 async function connect(address: string, timeoutMs = DEADLINE_MS_DEFAULT): Promise<NdjsonConnection> {
-  const unreachable = (why: string): KvError =>
-    new KvError("NODE_UNREACHABLE", `cannot reach ${address}: ${why}`, { address });
   const timeout = new AbortController();
   const timer = setTimeout(() => timeout.abort(), timeoutMs);
   const found = await connectToHolder(path.dirname(address), "leader", timeout.signal)
-    .catch((error: NodeJS.ErrnoException) => Promise.reject(unreachable(error.code ?? error.message)))
+    .catch((error: NodeJS.ErrnoException) =>
+      Promise.reject(unreachable(address, error.code ?? error.message, error.code)),
+    )
     .finally(() => clearTimeout(timer));
   if (found) return new NdjsonConnection(found.socket.ref(), CONNECTION);
-  throw unreachable(timeout.signal.aborted ? `no answer within ${timeoutMs} ms` : "ECONNREFUSED");
+  if (timeout.signal.aborted) throw unreachable(address, `no answer within ${timeoutMs} ms`);
+  throw unreachable(address, "ECONNREFUSED", "ECONNREFUSED");
 }

@@ -119,7 +119,8 @@ function increment(current: Current, request: RequestOf<"increment">, { time }: 
   if (text === undefined || !INTEGER.test(text) || !fits(BigInt(text)))
     return refuse("NOT_A_NUMBER", `"${request.key}" is not a 64-bit integer, so it cannot be incremented`);
   const sum = BigInt(text) + BigInt(request.by ?? "1");
-  if (!fits(sum)) return refuse("NOT_A_NUMBER", `"${request.key}" would leave the range of 64-bit integers`);
+  if (!fits(sum))
+    return refuse("NOT_A_NUMBER", `"${request.key}" would leave the range of 64-bit integers`, { reason: "overflow" });
   const { max = sum, min = sum } = request;
   if (sum > BigInt(max) || sum < BigInt(min))
     return { type: "keep", answer: { value: text, applied: false, ...lifetimeOf(current, time) } };
@@ -198,6 +199,6 @@ function absent(key: string): KvError {
   return new KvError("NOT_FOUND", `no value under "${key}"`);
 }
 
-function refuse(code: "NOT_A_NUMBER" | "TOO_LARGE", message: string): Change {
-  return { type: "refuse", error: new KvError(code, `${message}; nothing was changed`) };
+function refuse(code: "NOT_A_NUMBER" | "TOO_LARGE", message: string, details?: KvError["details"]): Change {
+  return { type: "refuse", error: new KvError(code, `${message}; nothing was changed`, details) };
 }
