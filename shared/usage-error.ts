@@ -11,3 +11,6 @@ export class UsageError extends Error {
     this.hint = options.hint ?? "";
   }
 }
+
+/** A file cannot be used at all, so the error is not about its content. */
+export class FileAccessError extends UsageError {}

@@ -3,7 +3,7 @@
 // An unknown outcome is also an error reply, and the connection stays open. If we closed it,
 // clients such as ioredis would silently send the command again, and it might take effect twice.
 import { setImmediate } from "node:timers/promises";
-import { type ErrorCode, KvError } from "../../shared/errors.ts";
+import { type ErrorCode, KvError, messageWithoutOutcome } from "../../shared/errors.ts";
 import type { Reservation } from "../../shared/net/memory-budget.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
 import {
@@ -135,8 +135,7 @@ export function failedRead(error: unknown): never {
 export function failureOf(error: unknown): Failure {
   if (error instanceof RedisError) return { error: error.message };
   if (!(error instanceof KvError)) throw error;
-  const text = binaryOf(error.message);
-  if (error.outcome === "unknown")
-    return { error: `UNKNOWN it may have happened: ${text.replace(": it may have happened", "")}` };
+  const text = binaryOf(messageWithoutOutcome(error));
+  if (error.outcome === "unknown") return { error: `UNKNOWN it may have happened: ${text}` };
   return { error: `${PREFIXES[error.code] ?? error.code} ${text}` };
 }

@@ -186,7 +186,7 @@ export interface ShellFiles {
    * @throws UsageError if it exists and must not be replaced, or cannot be written
    */
   readonly write: (file: string, texts: AsyncIterable<string>, options: { readonly replace: boolean }) => Promise<void>;
-  /** @throws UsageError if it cannot be read */
+  /** @throws FileAccessError if it cannot be read */
   readonly chunks: (file: string) => AsyncIterable<Uint8Array>;
   /**
    * Opens a backup of `./runtime follow` at a point in time, without keys that have expired since.

@@ -6,7 +6,7 @@
 // A write that may have been applied is never reported as failed (C8).
 
 import type { ErrorCode } from "../../shared/errors.ts";
-import { ERRORS, KvError } from "../../shared/errors.ts";
+import { ERRORS, KvError, messageWithoutOutcome } from "../../shared/errors.ts";
 import { withoutAppTokens } from "../../shared/model/token-text.ts";
 import { UsageError } from "../../shared/usage-error.ts";
 import { countOf, escaped } from "./text.ts";
@@ -122,7 +122,7 @@ function withRest(line: string, { deleted = 0, resumeWith }: Stage): string {
 }
 
 function failureLine(error: unknown, context: FailureContext, status: ExitStatus): string {
-  const message = escaped(trimmed(messageOf(error)));
+  const message = escaped(trimmed(error));
   const stored = context.stored ? ` It has stored at least ${countOf(context.stored, "key")}.` : "";
   if (status === 4) {
     const check =
@@ -166,6 +166,7 @@ export function messageOf(error: unknown): string {
 }
 
 /** Removes what the line says itself: the full stop, and the note that it may have happened. */
-function trimmed(message: string): string {
-  return message.replace(/\.\s*$/, "").replace(/: it may have happened$/, "");
+function trimmed(error: unknown): string {
+  const message = error instanceof KvError ? messageWithoutOutcome(error) : messageOf(error);
+  return message.replace(/\.\s*$/, "");
 }

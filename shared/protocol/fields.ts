@@ -21,9 +21,9 @@ export type Fields = Readonly<Record<string, unknown>>;
 /** For building a message step by step, which is faster than spreading objects. */
 export type Mutable<T> = { -readonly [Name in keyof T]: T[Name] };
 
-/** @throws KvError BAD_REQUEST always */
+/** @param field Empty for an item of a list. @throws KvError BAD_REQUEST always */
 export function malformed(field: string, expected: string): never {
-  throw new KvError("BAD_REQUEST", `${field}: expected ${expected}`);
+  throw new KvError("BAD_REQUEST", `${field}: expected ${expected}`, field === "" ? { isItem: true } : {});
 }
 
 export function text(fields: Fields, name: string, charsMax = 1024): string {
@@ -70,8 +70,8 @@ export function list<T>(fields: Fields, name: string, lengthMax: number, read: (
 }
 
 /** Prefixes an error's message with the path of the field. */
-export function positioned({ code, message, details }: KvError, where: string): KvError {
-  return new KvError(code, message.startsWith(":") ? `${where}${message}` : `${where}.${message}`, details);
+export function positioned({ code, message, details: { isItem, ...details } }: KvError, where: string): KvError {
+  return new KvError(code, isItem === true ? `${where}${message}` : `${where}.${message}`, details);
 }
 
 /** @param name Empty for an item of a list. */

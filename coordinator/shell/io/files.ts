@@ -11,6 +11,7 @@ import path from "node:path";
 import type { Readable, Writable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { renameFile } from "../../../shared/process/file-system.ts";
+import { FileAccessError } from "../../../shared/usage-error.ts";
 import { FolderReader } from "../../backup/folder/reader.ts";
 import { stateAt } from "../../backup/folder/point-in-time.ts";
 import type { OpenBackup, ShellFiles } from "../command.ts";
@@ -34,8 +35,8 @@ export function shellFiles(
   standard: StandardStreams | undefined,
   directories: ShellOptions["directories"] = noDirectories,
 ): ShellFiles {
-  const inUse = (file: string): UsageError =>
-    new UsageError(`${file} does not work in a session`, { hint: "use a file, or a single command: ./runtime …" });
+  const inUse = (file: string): FileAccessError =>
+    new FileAccessError(`${file} does not work in a session`, { hint: "use a file, or a single command: ./runtime …" });
   const chunksOf = async function* (typed: string): AsyncGenerator<Uint8Array> {
     const file = withHome(typed);
     if (file === "-" && standard === undefined) throw inUse(file);
@@ -162,11 +163,11 @@ async function writeTo(file: string, output: Writable, texts: AsyncIterable<stri
   });
 }
 
-function unusable(file: string, error: unknown): UsageError {
+function unusable(file: string, error: unknown): FileAccessError {
   const { code, message } = error as NodeJS.ErrnoException;
-  if (code === "ENOENT") return new UsageError(`there is no file or directory ${withoutLogin(file)}`);
+  if (code === "ENOENT") return new FileAccessError(`there is no file or directory ${withoutLogin(file)}`);
   if (code === "EISDIR" && /appendonlydir\/?$/.test(file))
-    return new UsageError(`${file} has the append-only files of Redis`, { hint: SERVE_REDIS_FILE });
-  if (code === "EISDIR") return new UsageError(`${file} is a directory`, { hint: "name a file" });
-  return new UsageError(`cannot use ${file}: ${message}`);
+    return new FileAccessError(`${file} has the append-only files of Redis`, { hint: SERVE_REDIS_FILE });
+  if (code === "EISDIR") return new FileAccessError(`${file} is a directory`, { hint: "name a file" });
+  return new FileAccessError(`cannot use ${file}: ${message}`);
 }

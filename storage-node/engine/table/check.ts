@@ -8,7 +8,7 @@
 import { crc32 } from "node:zlib";
 import { SLOTS } from "../../../shared/limits.ts";
 import { addContribution, emptySummary, isSameSummary, type SlotSummary } from "../slot-summary.ts";
-import { type Damage, quotedKey } from "./damage.ts";
+import { type Damage, lostKeys, quotedKey } from "./damage.ts";
 import {
   AT_ANY_TIME,
   decodeMeta,
@@ -281,5 +281,5 @@ function judge(slot: number, sums: Sums, stored: SlotSummary | undefined): Damag
   }
   if (stored && isSameSummary(intact, stored)) return structure(hole ?? `slot ${slot} has a damaged record too many`);
   const cause = hole ?? `the record ${quotedKey(damagedKeys[0] ?? "")} fails its checksum`;
-  return [{ kind: "keys", slot, text: `slot ${slot} has lost keys, because ${cause}` }];
+  return [lostKeys(slot, cause)];
 }

@@ -24,6 +24,8 @@ export interface Damage {
   readonly key?: string;
   /** For people. */
   readonly text: string;
+  /** Why keys are lost. Findings that 0.6.0 has saved lack it. */
+  readonly cause?: string;
 }
 
 /** Findings that a summary names. */
@@ -31,6 +33,10 @@ const NAMED_MAX = 2;
 const KEY_CHARS_MAX = 200;
 /** Each heartbeat repeats the report. Further keys follow when these are repaired. */
 const REPORTED_KEYS_MAX = 16;
+
+export function lostKeys(slot: number, cause: string): Damage {
+  return { kind: "keys", slot, cause, text: `slot ${slot} has lost keys, because ${cause}` };
+}
 
 export function freezes({ kind }: Damage): boolean {
   return kind !== "value" && kind !== "state";
@@ -88,8 +94,9 @@ export class Findings {
 export function damageText(found: readonly Damage[]): string {
   // One page can hold keys of many slots.
   const slots = new Set(found.flatMap(({ kind, slot }) => (kind === "keys" ? [slot] : []))).size;
-  const joined = (text: string): string => text.replace(/^slot \d+ has lost/, `${slots} slots have lost`);
-  const texts = [...new Set(found.map(({ text }) => (slots > 1 ? joined(text) : text)))];
+  const textOf = ({ text, cause }: Damage): string =>
+    slots > 1 && cause !== undefined ? `${slots} slots have lost keys, because ${cause}` : text;
+  const texts = [...new Set(found.map(textOf))];
   const more = texts.length - NAMED_MAX;
   return [...texts.slice(0, NAMED_MAX), ...(more > 0 ? [`and ${more} more`] : [])].join("; ");
 }

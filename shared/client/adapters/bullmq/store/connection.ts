@@ -14,6 +14,9 @@ export const RETRY_MS = 15_000;
 const PAUSE_MS = 50;
 const UNREACHABLE = "the cluster is unavailable (ECONNREFUSED): ";
 
+/** The errors that BullMQ takes for an outage. */
+const outages = new WeakSet<Error>();
+
 export type ClientSource = Promise<KvClient> | (() => Promise<KvClient>);
 
 export class Connection {
@@ -57,7 +60,7 @@ export class Connection {
 
 /** Throws the error, marked as an outage if it is transient. It keeps its code. */
 export function rethrow(error: unknown): never {
-  throw isTransient(error) ? new KvError(error.code, marked(error.message), error.details) : error;
+  throw isTransient(error) ? marked(new KvError(error.code, outageText(error), error.details)) : error;
 }
 
 /** For keys outside the queue's own, which the token of an adopted prefix may not open. */
@@ -68,13 +71,18 @@ export function undefinedIfForbidden(error: unknown): undefined {
 
 /** The error of a mutation during an outage. */
 export function unreachable(cause: Error): Error {
-  return Object.assign(new Error(marked(cause.message), { cause }), { code: "ECONNREFUSED" });
+  return marked(Object.assign(new Error(outageText(cause), { cause }), { code: "ECONNREFUSED" }));
 }
 
 export function isOutage(error: unknown): error is Error {
-  return error instanceof Error && error.message.startsWith(UNREACHABLE);
+  return error instanceof Error && outages.has(error);
 }
 
-function marked(message: string): string {
-  return message.startsWith(UNREACHABLE) ? message : UNREACHABLE + message;
+function marked(error: Error): Error {
+  outages.add(error);
+  return error;
+}
+
+function outageText(cause: Error): string {
+  return outages.has(cause) ? cause.message : UNREACHABLE + cause.message;
 }
