@@ -78,6 +78,6 @@ async function serveRest(
     ...where,
     valueBytesMax: VALUE_BYTES_MAX_DEFAULT,
     aboutProcess: { events, startCommand: () => "./runtime up" },
-    report: (text, error) => events.notice("coordinator", `${text}: ${String(error)}`),
+    report: (text, error) => events.notice("coordinator", `${text}: ${String(error)}`, "bad"),
   });
 }

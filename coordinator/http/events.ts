@@ -3,9 +3,11 @@
 
 import { isEmbeddedAddress, shownAddresses } from "../../shared/model/embedded-address.ts";
 import { wallClockMs } from "../../shared/process/clock.ts";
-import type { RoleChange, NoticeSubject } from "../core/leader.ts";
+import type { RoleChange } from "../core/leader.ts";
+import type { NoticeSubject, Tone } from "../core/notices.ts";
 
 const EVENTS_MAX = 200;
+const ROLE_TONES = { new: "good", leader: "good", standby: "warn", waiting: "bad" } as const;
 
 export interface LoggedEvent {
   /** Counts up from 1 in each process. */
@@ -14,6 +16,7 @@ export interface LoggedEvent {
   readonly at: number;
   readonly about: NoticeSubject;
   readonly text: string;
+  readonly tone: Tone | undefined;
 }
 
 export class EventLog {
@@ -31,16 +34,16 @@ export class EventLog {
     return this.#events;
   }
 
-  notice(about: NoticeSubject, text: string): void {
-    this.#events.push({ id: ++this.#count, at: wallClockMs(), about, text: shownAddresses(text) });
+  notice(about: NoticeSubject, text: string, tone?: Tone): void {
+    this.#events.push({ id: ++this.#count, at: wallClockMs(), about, text: shownAddresses(text), tone });
     if (this.#events.length > EVENTS_MAX) this.#events.shift();
   }
 
   /** @param own Address of this coordinator. */
   role(news: RoleChange, own: string): void {
     if (news.role === "leader") this.#elections++;
-    if (!isEmbeddedAddress(own)) this.notice("coordinator", roleText(news, own));
-    else if (news.role === "leader") this.notice("coordinator", `the store was opened, in epoch ${news.epoch}`);
+    if (!isEmbeddedAddress(own)) this.notice("coordinator", roleText(news, own), ROLE_TONES[news.role]);
+    else if (news.role === "leader") this.notice("coordinator", `the store was opened, in epoch ${news.epoch}`, "good");
   }
 }
 

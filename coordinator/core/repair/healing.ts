@@ -12,6 +12,7 @@ import { sealQuorum, votesNeeded } from "../../../shared/model/cluster-state.ts"
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { VerifiedNode, VerifyAnswer } from "../../../shared/protocol/repair-messages.ts";
 import type { Epoch } from "../epoch.ts";
+import type { Tone } from "../notices.ts";
 import type { Peer } from "../replicas/peers.ts";
 import { DamagedKeys } from "./damaged-keys.ts";
 import { type Scrubbed, scrubNow } from "./scrubs.ts";
@@ -32,7 +33,7 @@ type VerifyProgress = Omit<VerifyAnswer, "id" | "status" | "done">;
 export class Healing {
   readonly #epoch: Epoch;
   readonly #voterAnswers: (id: string) => boolean;
-  readonly #notice: (text: string) => void;
+  readonly #notice: (text: string, tone?: Tone) => void;
   readonly #keys: DamagedKeys;
   /** Since when no topology operation has run, and the members have been the same. */
   #settled: { readonly since: number; readonly members: string };
@@ -43,7 +44,7 @@ export class Healing {
   readonly #announced = new WeakSet<Peer>();
   #isVerifying = false;
 
-  constructor(epoch: Epoch, voterAnswers: (id: string) => boolean, notice: (text: string) => void) {
+  constructor(epoch: Epoch, voterAnswers: (id: string) => boolean, notice: (text: string, tone?: Tone) => void) {
     this.#epoch = epoch;
     this.#voterAnswers = voterAnswers;
     this.#notice = notice;
@@ -103,7 +104,7 @@ export class Healing {
     for (const peer of peers.all()) if (!peer.damage) this.#announced.delete(peer);
     for (const peer of damaged.filter((each) => !this.#announced.has(each))) {
       this.#announced.add(peer);
-      this.#notice(`node ${peer.id} is damaged: ${peer.damage?.text}. ${this.outlook(peer)}`);
+      this.#notice(`node ${peer.id} is damaged: ${peer.damage?.text}. ${this.outlook(peer)}`, "bad");
     }
     if (timers.now - this.#settled.since < SETTLED_MS) return undefined;
     const candidates = this.#ordered && damaged.includes(this.#ordered) ? [this.#ordered] : damaged;

@@ -155,6 +155,7 @@ test("the stream reports every slot that moves, and events", async () => {
     if (event === "moved") for (const [slot, places] of data as [number, number[]][]) table[slot] = places;
     if (event === "events" && JSON.stringify(data).includes(`addnode B ${address}): done`)) {
       done = true;
+      expect(data).toContainEqual(expect.objectContaining({ about: "operation", tone: "good" }));
       expect(state, "the state that was sent before the event").toMatchObject({ operations: [{ phase: "done" }] });
     }
     if (done && isWhole()) break;

@@ -184,7 +184,7 @@ export class RestCluster {
     this.coordinator = new CoordinatorServer({
       ...this.#serverOptions,
       role: (news) => this.events.role(news, this.coordinator.address),
-      notice: (about, text) => this.events.notice(about, text),
+      notice: (about, text, tone) => this.events.notice(about, text, tone),
     });
   }
 

@@ -163,7 +163,7 @@ function showStanding(next) {
     );
   }
   showBanner([`No leader: ${next.message}`], "bad");
-  note(`no leader: ${next.message}`);
+  note(`no leader: ${next.message}`, "bad");
 }
 
 function showLink(state, where) {
@@ -175,9 +175,9 @@ function showLink(state, where) {
   showPill(effective, words[effective] ?? "Connecting…");
   if (effective === "lost") {
     showBanner(["This page’s coordinator does not answer. Showing the last known state."], "bad");
-    note("connection lost: reconnecting");
+    note("connection lost: reconnecting", "bad");
   }
-  if (effective === "live" && before === "lost") note("connected again");
+  if (effective === "live" && before === "lost") note("connected again", "good");
 }
 
 const TAKE = {

@@ -7,7 +7,7 @@ const SHOWN_MAX = 100;
 const list = byId("events");
 let events = [];
 
-/** @param more `{at, about, text}`. May include known events. */
+/** @param more `{at, about, text, tone}`. May include known events. */
 export function showEvents(more) {
   const known = new Set(events.map(nameOf));
   const news = more.filter((event) => !known.has(nameOf(event)));
@@ -16,23 +16,17 @@ export function showEvents(more) {
   list.replaceChildren(...(events.length === 0 ? [el("li.muted", "Nothing has happened yet.")] : events.map(itemOf)));
 }
 
-export function note(text) {
-  showEvents([{ at: Date.now(), about: "page", text }]);
+export function note(text, tone) {
+  showEvents([{ at: Date.now(), about: "page", text, tone }]);
 }
 
 const nameOf = ({ at, text }) => `${at} ${text}`;
 
-function itemOf({ at, about, text }) {
+function itemOf({ at, about, text, tone = "neutral" }) {
   return el(
-    `li.event.${about}.${toneOf(text)}`,
+    `li.event.${about}.${tone}`,
     el("span.dot", { "aria-hidden": "true" }),
     el("time.mono", { dateTime: new Date(at).toISOString() }, clock(at)),
     el("span", text.charAt(0).toUpperCase() + text.slice(1)),
   );
-}
-
-function toneOf(text) {
-  if (/ is down| failed|lost|waits for a majority/.test(text)) return "bad";
-  if (/cancelled|stands by|reconnect| is slow| stalled /.test(text)) return "warn";
-  return "good";
 }
