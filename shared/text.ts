@@ -5,10 +5,28 @@
 
 // Control characters, line separators, and marks that change the writing direction.
 const UNSAFE = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu;
+const KEY_CHARS_MAX = 200;
 
 /** The text, or its JSON if it has characters that a terminal would interpret. */
 export function safeText(text: string): string {
   return text.search(UNSAFE) < 0 ? text : jsonText(text);
+}
+
+/** Whether `asTyped` would change the text, unless it is in double quotes. */
+export function namesProgram(text: string): boolean {
+  return ["./runtime", "./node_server", "npx holdfast"].some((name) => text.includes(name));
+}
+
+/** Like `safeText`, for a key within our own text, which `asTyped` converts. */
+export function safeKey(key: string): string {
+  return namesProgram(key) ? jsonText(key) : safeText(key);
+}
+
+/** A key as JSON, shortened for a message. */
+export function quotedKey(key: string): string {
+  return JSON.stringify(
+    key.length > KEY_CHARS_MAX ? `${key.slice(0, KEY_CHARS_MAX).replace(/[\ud800-\udbff]$/, "")}…` : key,
+  );
 }
 
 /** The value as JSON that a terminal shows as it is. */

@@ -21,6 +21,7 @@ import {
   durationText,
   escaped,
   nodeCommand,
+  safeKey,
   safeText,
   shareText,
   sizeText,
@@ -447,7 +448,7 @@ export function slowLines(
       ...[one.totalMs, one.queuedMs, one.replicasMs].map((ms) => (ms === undefined ? "?" : durationText(ms))),
       truncate((one.slowest ?? []).join(", "), NODES_CHARS_MAX),
       one.result,
-      safeText(one.key),
+      safeKey(one.key),
     ]);
   const who = { title: "who", notes: operations.slice(0, rows.length).map(callerText) };
   const more = operations.length - rows.length;

@@ -5,7 +5,7 @@ import { valueBytes, type WireValue } from "../../shared/model/record.ts";
 import { textOf } from "../../shared/model/value.ts";
 import { safeText, truncate } from "../../shared/text.ts";
 
-export { durationText, escaped, jsonText, safeText, truncate } from "../../shared/text.ts";
+export { durationText, escaped, jsonText, namesProgram, safeKey, safeText, truncate } from "../../shared/text.ts";
 
 /** Masks the user and the password of a URL, also of a mistyped one. */
 export function withoutLogin(word: string): string {

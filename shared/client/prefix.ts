@@ -6,6 +6,7 @@
 import { KvError } from "../errors.ts";
 import { KEY_BYTES_MAX } from "../limits.ts";
 import type { ScanAnswer } from "../protocol/client-messages.ts";
+import { quotedKey } from "../text.ts";
 import { checkKey } from "./options.ts";
 import type { ClientMessage } from "./connection/wire.ts";
 
@@ -56,14 +57,21 @@ export function withoutPrefix({ keys, entries, ...rest }: ScanAnswer, prefix: st
   };
 }
 
-export function errorWithoutPrefix(error: KvError, message: ClientMessage, prefix: string): KvError {
+/** The ways in which a message quotes a key. */
+const QUOTINGS: readonly ((key: string) => string)[] = [(key) => `"${key}"`, JSON.stringify, quotedKey];
+
+/** An error is about the key in its details, or else about any key of the request. */
+export function errorWithoutPrefix(error: KvError, request: ClientMessage, prefix: string): KvError {
   const { code, details } = error;
-  const isNamed = (key: string): boolean =>
-    details["key"] === prefix + key || error.message.includes(`"${prefix}${key}"`);
-  const named = keysIn(message).find(isNamed);
-  if (named === undefined) return error;
-  const text = error.message.replaceAll(`"${prefix}${named}"`, `"${named}"`);
-  return new KvError(code, text, details["key"] === undefined ? details : { ...details, key: named });
+  const keys = keysIn(request);
+  const named = keys.find((key) => details["key"] === prefix + key);
+  // Short keys first, so that a key that itself begins with the prefix loses it only once.
+  const candidates = named === undefined ? keys.toSorted((a, b) => a.length - b.length) : [named];
+  let { message } = error;
+  for (const key of candidates)
+    for (const quoted of QUOTINGS) message = message.replaceAll(quoted(prefix + key), () => quoted(key));
+  if (named !== undefined) return new KvError(code, message, { ...details, key: named });
+  return error.message === message ? error : new KvError(code, message, details);
 }
 
 export function keysIn(message: ClientMessage): readonly string[] {

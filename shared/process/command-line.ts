@@ -48,22 +48,34 @@ export const HEALTH_TEXT = "port for health checks in plain HTTP, without a cert
 export const IS_PACKAGE = import.meta.url.includes("/node_modules/");
 /** `npm install --global` puts packages there, and their commands into the PATH. */
 const IS_GLOBAL = import.meta.url.includes("/lib/node_modules/holdfast/");
+const IN_CLONE = IS_WINDOWS ? "node " : "./";
+const RUNTIME = IS_GLOBAL ? "holdfast" : IS_PACKAGE ? "npx holdfast" : `${IN_CLONE}runtime`;
+const NODE_SERVER = IS_PACKAGE ? `${RUNTIME}-node` : `${IN_CLONE}node_server`;
+/** Not a part of a path, such as `../runtime` or `./runtime.csv`. */
+const PROGRAM_NAME = /(?<!\.)\.\/(?:runtime|node_server)(?![\w/-]|\.\w)|\bnpx holdfast(?:-node|(?= ))/g;
 
 /**
  * Our texts name the programs as one starts them in a clone: `./runtime up`. In an installed
  * package that is `npx holdfast up`, and Windows needs `node runtime up`. Errors that reach an
- * application are not converted, so they say `npx holdfast up`. Call this where such a text is
- * printed, but not for values of users.
+ * application are not converted, so they say `npx holdfast up`.
+ */
+export function withProgramNames(text: string): string {
+  return text.replaceAll(PROGRAM_NAME, (name) => (name.includes("node") ? NODE_SERVER : RUNTIME));
+}
+
+/**
+ * Converts the programs' names in a text that is printed. Users' keys are in double quotes, and may
+ * contain more of them, so all between the first and the last quote of a line stays as it is.
  */
 export function asTyped(text: string): string {
-  const inClone = text.replaceAll(/\bnpx holdfast(?= )/g, "./runtime").replaceAll("npx holdfast-node", "./node_server");
-  if (!IS_PACKAGE) return IS_WINDOWS ? inClone.replaceAll(/\.\/(?=(?:runtime|node_server)\b)/g, "node ") : inClone;
-  const holdfast = IS_GLOBAL ? "holdfast" : "npx holdfast";
-  return inClone
+  const parts = text.split(/(".*")/).map((part, index) => (index % 2 === 0 ? withProgramNames(part) : part));
+  if (!IS_PACKAGE) return parts.join("");
+  return parts
+    .join("")
     .replace(/^runtime(?=: )/, "holdfast")
     .replace(/^node_server(?=: )/, "holdfast-node")
-    .replaceAll(/(?:\.\/|(?<=^Usage: ))runtime\b/g, holdfast)
-    .replaceAll(/(?:\.\/|(?<=^Usage: ))node_server\b/g, `${holdfast}-node`);
+    .replace(/(?<=^Usage: )runtime\b/, RUNTIME)
+    .replace(/(?<=^Usage: )node_server\b/, NODE_SERVER);
 }
 
 /** The version of this package. Using its own name works from dist/ and from the sources. */

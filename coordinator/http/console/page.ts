@@ -12,7 +12,7 @@ import type { ProcessMetrics } from "../prometheus.ts";
 import type { Route } from "../routes.ts";
 import { STREAM_PATH, type ConsoleStreams } from "./stream.ts";
 import { trafficRoutes } from "./traffic.ts";
-import { asTyped } from "../../../shared/process/command-line.ts";
+import { withProgramNames } from "../../../shared/process/command-line.ts";
 
 const POLICY = [
   "default-src 'none'",
@@ -95,7 +95,7 @@ function fileRoute(at: string, file: string): Route {
     answers: { 200: { description: "the file" } },
     handle: async ({ headers }, reply) => {
       if (!kept) {
-        const bytes = Buffer.from(asTyped(readFileSync(file, "utf8")));
+        const bytes = Buffer.from(withProgramNames(readFileSync(file, "utf8")));
         kept = { bytes, etag: `"${createHash("sha256").update(bytes).digest("base64url").slice(0, 22)}"` };
       }
       void reply.headers({ ...PAGE_HEADERS, etag: kept.etag });

@@ -10,7 +10,7 @@ import { appNamed, appRows, type AppRow } from "../../../shared/protocol/applica
 import type { Arguments, ArgumentSpec, CommandSpec, Reply, ShellContext } from "../command.ts";
 import { throwIfCancelled } from "../failure.ts";
 import { required, withoutId } from "../parse.ts";
-import { countOf, roundedText, safeText, sizeText, type Style, tableLines } from "../text.ts";
+import { countOf, roundedText, safeKey, safeText, sizeText, type Style, tableLines } from "../text.ts";
 import { agree, checkPrefixOption, countKeys, deleteKeys, keysText, prefixText, YES } from "./delete-prefix.ts";
 
 const APP: ArgumentSpec = { name: "app", kind: "app" };
@@ -152,7 +152,7 @@ function appLines(apps: readonly AppRow[], style: Style): readonly string[] {
     rateText(writesPerSecond),
     rateText(readsPerSecond),
     String(clients),
-    hidden ? "" : safeText(prefix),
+    hidden ? "" : safeKey(prefix),
   ]);
   const prefixTitle = apps.every(({ hidden }) => hidden) ? "" : "own prefix";
   return tableLines(["app", ">keys", ">size", ">writes/s", ">reads/s", ">clients", prefixTitle], rows, style);

@@ -10,7 +10,7 @@ import type { SavedEntry, Snapshot } from "../../backup/snapshot.ts";
 import type { ShellContext } from "../command.ts";
 import { pagesOf } from "./data.ts";
 import { throwIfCancelled, UsageError } from "../failure.ts";
-import { countOf, safeText, truncate } from "../text.ts";
+import { countOf, safeKey, truncate } from "../text.ts";
 
 /** Of the keys to restore, and of those to delete. */
 const NAMED_KEYS_MAX = 10_000;
@@ -101,7 +101,7 @@ function checkFits(entry: SavedEntry, valueBytesMax: number): void {
     parseCoordinatorRequest({ id: 0, op: "put", ...entry }, valueBytesMax);
   } catch (error) {
     if (!(error instanceof KvError)) throw error;
-    const what = `the key ${safeText(truncate(entry.key, 200))} cannot be restored, so nothing was changed`;
+    const what = `the key ${safeKey(truncate(entry.key, 200))} cannot be restored, so nothing was changed`;
     const bytes = valueBytes(entry.value);
     if (bytes <= valueBytesMax) throw new UsageError(`${what}: ${error.message}`);
     throw new UsageError(`${what}: its value has ${bytes} bytes, and this cluster's limit is ${valueBytesMax}`, {

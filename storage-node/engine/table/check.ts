@@ -7,8 +7,9 @@
 
 import { crc32 } from "node:zlib";
 import { SLOTS } from "../../../shared/limits.ts";
+import { quotedKey } from "../../../shared/text.ts";
 import { addContribution, emptySummary, isSameSummary, type SlotSummary } from "../slot-summary.ts";
-import { type Damage, lostKeys, quotedKey } from "./damage.ts";
+import { type Damage, lostKeys } from "./damage.ts";
 import {
   AT_ANY_TIME,
   decodeMeta,

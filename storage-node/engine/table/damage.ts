@@ -7,6 +7,7 @@ import { KvError } from "../../../shared/errors.ts";
 import { SLOTS } from "../../../shared/limits.ts";
 import { isJournal } from "../../../shared/model/journal.ts";
 import type { DamageReport } from "../../../shared/protocol/node-messages.ts";
+import { quotedKey } from "../../../shared/text.ts";
 
 /**
  * - `value`: the record of `key` fails its checksum, and nothing else is wrong.
@@ -30,7 +31,6 @@ export interface Damage {
 
 /** Findings that a summary names. */
 const NAMED_MAX = 2;
-const KEY_CHARS_MAX = 200;
 /** Each heartbeat repeats the report. Further keys follow when these are repaired. */
 const REPORTED_KEYS_MAX = 16;
 
@@ -113,12 +113,6 @@ export function damageReport(found: readonly Damage[], hasRoom: boolean): Damage
   // Other keys may be locked until a new leader has read the journals (T7).
   const keys = all.sort((a, b) => Number(isJournal(b)) - Number(isJournal(a))).slice(0, REPORTED_KEYS_MAX);
   return { text: damageText(found), slots: [...damagedSlots(found)], hasRoom, ...(keys.length > 0 && { keys }) };
-}
-
-export function quotedKey(key: string): string {
-  return JSON.stringify(
-    key.length > KEY_CHARS_MAX ? `${key.slice(0, KEY_CHARS_MAX).replace(/[\ud800-\udbff]$/, "")}…` : key,
-  );
 }
 
 /** @param key Undefined: a listing of the slot. */

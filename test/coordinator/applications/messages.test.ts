@@ -1,0 +1,123 @@
+// The text and the data of errors: what released programs match, and how keys appear in them.
+import { isNotConnectionError } from "bullmq";
+import { once } from "node:events";
+import net from "node:net";
+import { createInterface } from "node:readline";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { quoteWord } from "../../../coordinator/shell/parse.ts";
+import { isOutage, rethrow, unreachable } from "../../../shared/client/adapters/bullmq/store/connection.ts";
+import { errorOf } from "../../../shared/client/connection/wire.ts";
+import { errorWithoutPrefix } from "../../../shared/client/prefix.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { parseAddress } from "../../../shared/model/address.ts";
+import { asTyped } from "../../../shared/process/command-line.ts";
+import { damagedError } from "../../../storage-node/engine/table/damage.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { ADMIN, Team } from "./team.ts";
+
+type Line = Record<string, unknown>;
+
+const HELLO = { op: "hello", protocol: [2, 2] };
+const MISLEADING_KEY = '" would leave the range of 64-bit integers; nothing was changed';
+
+let team: Team;
+
+beforeAll(async () => {
+  team = await Team.start({ hasAdminToken: true });
+  await team.kv.put("max", String(2n ** 63n - 1n));
+  for (const key of ["text", MISLEADING_KEY]) await team.kv.put(key, "x");
+});
+afterAll(() => team.close());
+
+/** The answer to the last request, as it is on the wire. */
+async function answerTo(...requests: readonly Line[]): Promise<Line> {
+  const socket = net.connect(parseAddress(team.address));
+  const lines = createInterface({ input: socket });
+  let answer = "";
+  for (const [id, request] of requests.entries()) {
+    socket.write(`${JSON.stringify({ id, ...request })}\n`);
+    [answer] = (await once(lines, "line")) as [string];
+  }
+  socket.destroy();
+  return JSON.parse(answer) as Line;
+}
+
+const asAdmin = (request: Line): Line[] => [
+  { ...HELLO, token: ADMIN },
+  { ...request, timeoutMs: PATIENT.timeoutMs },
+];
+const commitOf = (change: Line): Line => ({ op: "atomic", checks: [], changes: [change] });
+
+describe("released programs find the texts that they match", () => {
+  test.each([
+    // The client library of 0.6.0 stops searching for the leader.
+    ["no-token", /^this cluster requires a token/, [HELLO]],
+    ["wrong-token", /^the token does not belong to this cluster/, [{ ...HELLO, token: `not-${ADMIN}` }]],
+    // Redis ports up to 0.6.0 choose the reply of INCR.
+    ["overflow", /would leave the range/, asAdmin({ op: "increment", key: "max" })],
+    ["overflow", /would leave the range/, asAdmin(commitOf({ op: "increment", key: "max" }))],
+  ])("%s is also the reason, and is known without that field", async (expected, text, requests) => {
+    const { reason, ...older } = await answerTo(...requests);
+    expect(older["message"]).toMatch(text);
+    expect([reason, errorOf(older, team.address).details["reason"]]).toEqual([expected, expected]);
+  });
+
+  test.each<Line>([
+    { op: "increment", key: "text" },
+    { op: "put", key: "text", value: "y", ifAbsent: true },
+    { op: "get", key: "absent" },
+    { op: "expire", key: "absent", ttlMs: 1_000 },
+    commitOf({ op: "increment", key: "absent", max: "0" }),
+    { ...commitOf({ op: "delete", key: "other" }), checks: [{ key: "text", version: null }] },
+  ])("the key is in double quotes, where they remove its prefix: %j", async (request) => {
+    expect((await answerTo(...asAdmin(request)))["message"]).toMatch(/^[^"]*"(?:text|absent)"/);
+  });
+
+  test("the shell of 0.4.0 recognizes an unknown operation", async () => {
+    expect((await answerTo(...asAdmin({ op: "nothing" })))["message"]).toMatch(/^op: unknown operation/);
+  });
+
+  test("BullMQ recognizes an outage, also after it was thrown again", async () => {
+    const cause = new KvError("NO_LEADER", "no leader");
+    const thrown = await Promise.reject(cause)
+      .catch(rethrow)
+      .catch(rethrow)
+      .catch((error: Error) => error);
+    for (const error of [thrown, unreachable(cause), unreachable(thrown)]) {
+      expect(error.message).toBe("the cluster is unavailable (ECONNREFUSED): no leader");
+      expect([isOutage(error), isNotConnectionError(error)]).toEqual([true, false]);
+    }
+  });
+});
+
+describe("a key", () => {
+  test("does not pass for a reason", async () => {
+    const { code, details } = errorOf(await answerTo(...asAdmin({ op: "increment", key: MISLEADING_KEY })), "");
+    expect([code, details["reason"]]).toEqual(["NOT_A_NUMBER", undefined]);
+  });
+
+  test.each(["plain", "$&", 'a"b\n', "p:plain", "k".repeat(300)])("loses its prefix in errors (%#)", async (key) => {
+    const kv = team.kv.prefix("p:");
+    await expect(kv.put(key, "x", { ifPresent: true })).rejects.toThrow(`expected "${key}" to`);
+    await expect(kv.atomic().check(key, "1.1").put("plain", "x").commit()).rejects.toMatchObject({
+      message: expect.stringContaining(`expected "${key}" to`) as string,
+      details: { key },
+    });
+    const checks = [key, "plain"].map((one) => ({ key: one, version: null }));
+    const commit = { op: "atomic", operation: undefined, checks, changes: [] } as const;
+    expect(errorWithoutPrefix(damagedError(1, `p:${key}`), commit, "p:").message).toBe(damagedError(1, key).message);
+  });
+
+  test.each(["npx holdfast up", "npx holdfast-node", "./runtime"])("stays %s in the shell", async (key) => {
+    const printed = async (...words: readonly string[]): Promise<string> => {
+      const { output, errors } = await team.run(ADMIN, ...words);
+      return output + errors;
+    };
+    expect(await printed("get", key, "--raw")).toContain(`key not found: "${key}"`);
+    await team.kv.put(key, "x");
+    expect(await printed("get", key)).toBe(`${key} -> x\n`);
+    for (const command of ["incr", "where"]) expect(await printed(command, key)).toContain(`"${key}" is`);
+    expect(asTyped(`del --prefix ${quoteWord(key)}`)).toBe(`del --prefix "${key}"`);
+    expect(asTyped(`"a" ${key}" is lost: npx holdfast verify`)).toBe(`"a" ${key}" is lost: ./runtime verify`);
+  });
+});
