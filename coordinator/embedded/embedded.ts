@@ -13,7 +13,7 @@ import { attachAfter, type Stores, storesOfBundle } from "../../shared/client/em
 import { openWith } from "../../shared/client/embedded/open.ts";
 import type { OpenOptions } from "../../shared/client/embedded/options.ts";
 
-export type { OpenOptions } from "../../shared/client/embedded/options.ts";
+export type { OpenOptions, PortOptions } from "../../shared/client/embedded/options.ts";
 
 /**
  * Opens the store in a directory, or creates it, and returns a client like that of `connect`. The

@@ -10,7 +10,7 @@ import { attachAfter, type Stores, storesOfBundle, storesOfPackage } from "./loa
 import { openWith } from "./open.ts";
 import type { OpenOptions } from "./options.ts";
 
-export type { OpenOptions } from "./options.ts";
+export type { OpenOptions, PortOptions } from "./options.ts";
 
 /** From the compiled file to the root of the package. */
 const ROOT = "../../../../../..";
