@@ -231,6 +231,22 @@ const SAMPLES: Record<keyof typeof RULES, Sample> = {
       file("storage-node/core/a.ts", 'throw new KvError("FENCED");'),
     ],
   },
+  errorsCarryData: {
+    bad: [
+      file("shared/a.ts", "error.message.startsWith(NO_TOKEN);"),
+      file("shared/b.ts", "FULL.test((error as Error).message);"),
+      file("shared/c.ts", "if (error.message === CLOSED) return;"),
+      file("storage-node/d.ts", 'text.replace(/has lost/, "have lost");'),
+      file("coordinator/e.js", "/ is down/.test(text);"),
+      file("shared/protocol/old-messages.ts", ""),
+    ],
+    complaints: 6,
+    good: [
+      file("shared/a.ts", 'if (error.details["reason"] === "overflow") log(`failed: ${error.message}`);'),
+      file("shared/protocol/old-messages.ts", "pattern.test(message);"),
+      file("test/b.ts", 'error.message.includes("x");'),
+    ],
+  },
   lockfileNamesNoSource: {
     bad: [file("package-lock.json", '{ "resolved": "https://example.org/x.tgz" }')],
     complaints: 1,

@@ -4,6 +4,7 @@
 // tidy.test.ts applies them to the repository, and also to bad samples, which shows that each rule
 // can fail.
 
+import { messageReaders } from "./message-readers.ts";
 import { codeOnly, importsOf, type SourceFile, withoutComments } from "./source-text.ts";
 
 export type Rule = (files: readonly SourceFile[]) => string[];
@@ -266,6 +267,9 @@ export const errorCodesAreUsed: Rule = (files) => {
   return codes.filter((code) => !used.has(code)).map((code) => `${ERROR_TABLE}: ${code} is never used`);
 };
 
+export const errorsCarryData: Rule = (files) =>
+  files.filter((file) => isScript(file) && OURS.includes(topOf(file.path))).flatMap(messageReaders);
+
 /** The lockfile does not say from which registry packages come. */
 export const lockfileNamesNoSource: Rule = (files) =>
   files
@@ -292,5 +296,6 @@ export const RULES: Readonly<Record<string, Rule>> = {
   noCrowdedFolders,
   everyFileHasAHeader,
   errorCodesAreUsed,
+  errorsCarryData,
   lockfileNamesNoSource,
 };
