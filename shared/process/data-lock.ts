@@ -13,12 +13,12 @@
 // The name is all there is, so a record needs no space and is never half written. It is a socket
 // because Node.js deletes those when a process ends by itself.
 
-import { createHash } from "node:crypto";
-import { readdirSync, readFileSync, rmSync, statfsSync, statSync, writeFileSync } from "node:fs";
-import { hostname } from "node:os";
+import { readdirSync, rmSync, statfsSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { DirectoryInUseError, type DirectoryLock, isLockFile, lockDirectory } from "./directory-lock.ts";
-import { announceAt, type Held, listenerAt } from "./unix-sockets.ts";
+import { bootId, shortHash } from "./machine.ts";
+import { isThreadRecord, recordThread } from "./thread-record.ts";
+import { announceAt, closeAll, type Held, listenerAt } from "./unix-sockets.ts";
 import { IS_WINDOWS } from "./windows.ts";
 
 const RECORD = /^lock-held-(local|shared)-([\da-f]{12})-(\d+)\.sock$/;
@@ -70,13 +70,14 @@ export async function lockDataDirectory(directory: string): Promise<DirectoryLoc
   const records: Held[] = [];
   const release = async (): Promise<void> => {
     try {
-      records.pop()?.close();
+      closeAll(...records.splice(0).toReversed());
     } finally {
       await lock.release();
     }
   };
   try {
     await removeStaleRecords(directory, own);
+    records.push(recordThread(directory));
     records.push(await writeRecord(directory, own));
     checkNoneElsewhere(directory, own);
     return { release };
@@ -88,7 +89,7 @@ export async function lockDataDirectory(directory: string): Promise<DirectoryLoc
 
 /** Whether a name in a directory belongs to its lock, and so is no data. */
 export function isDataLockFile(name: string): boolean {
-  return isLockFile(name) || isHolderRecord(name);
+  return isLockFile(name) || isHolderRecord(name) || isThreadRecord(name);
 }
 
 export function isHolderRecord(name: string): boolean {
@@ -105,17 +106,7 @@ export function recordedPid(directory: string): string {
  */
 function viewOf(directory: string): View {
   const isLocal = process.platform !== "linux" || Object.values(LOCAL_TYPES).includes(statfsSync(directory).type >>> 0);
-  const mount = createHash("sha256").update(`${bootId()} ${statSync(directory).dev}`);
-  return { kind: isLocal ? "local" : "shared", mount: mount.digest("hex").slice(0, 12) };
-}
-
-/** Containers on one machine share it. */
-function bootId(): string {
-  try {
-    return readFileSync("/proc/sys/kernel/random/boot_id", "utf8");
-  } catch {
-    return hostname();
-  }
+  return { kind: isLocal ? "local" : "shared", mount: shortHash(`${bootId()} ${statSync(directory).dev}`) };
 }
 
 function isElsewhere(record: View, own: View): boolean {

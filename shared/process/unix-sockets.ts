@@ -157,7 +157,7 @@ interface Address extends Held {
  * A path to a file that is short enough for a socket. It does not use `chdir`, which would disturb
  * the application, and which worker threads lack.
  */
-function addressOf(file: string): Address {
+export function addressOf(file: string): Address {
   const directory = dirname(file);
   const name = basename(file);
   if (IS_WINDOWS) return { path: pipeOf(file), close: () => {} };
