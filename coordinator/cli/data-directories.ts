@@ -1,15 +1,16 @@
 // Runs `verify` and `compact` on a directory: that of a storage node, of `open`, or of `up`, which
 // has several nodes.
 
-import { accessSync, constants, existsSync, readdirSync, statSync } from "node:fs";
+import { constants, existsSync, readdirSync, statSync } from "node:fs";
 import path from "node:path";
 import { KvError } from "../../shared/errors.ts";
-import { EMBEDDED_MARKER, storeDirectory } from "../../shared/process/data-directory.ts";
+import { ASIDE, EMBEDDED_MARKER, storeDirectory } from "../../shared/process/data-directory.ts";
 import { HeldElsewhereError, lockDataDirectory } from "../../shared/process/data-lock.ts";
 import { DirectoryInUseError, type DirectoryLock } from "../../shared/process/directory-lock.ts";
 import { kernelHolder } from "../../shared/process/kernel-lock.ts";
+import { causeOf, ownerFor } from "../../shared/process/ownership.ts";
+import { isAllowed } from "../../shared/process/user.ts";
 import { shellWord } from "../../shared/text.ts";
-import { ASIDE } from "../../storage-node/engine/directory/data-directory.ts";
 import { DataDirectoryError, NewerFormatError } from "../../storage-node/engine/directory/errors.ts";
 import { FORMAT_FILE, isNodeFile } from "../../storage-node/engine/directory/format-file.ts";
 import {
@@ -19,7 +20,7 @@ import {
   verifyDirectory,
 } from "../../storage-node/engine/directory/offline.ts";
 import { damageText, remedyOf } from "../../storage-node/engine/table/damage.ts";
-import { isNoSpace } from "../../storage-node/engine/wal/files.ts";
+import { isNoSpace, systemCode } from "../../storage-node/engine/wal/files.ts";
 import { fileNamed } from "../backup/folder/format.ts";
 import { positionFilesOf } from "../embedded/damage.ts";
 import type { CompactedDirectory, DirectoryProgress, VerifiedDirectory } from "../shell/directory-results.ts";
@@ -68,15 +69,6 @@ async function lockIfWritable(directory: string): Promise<DirectoryLock | undefi
   return undefined;
 }
 
-function isAllowed(file: string, mode: number): boolean {
-  try {
-    accessSync(file, mode);
-    return true;
-  } catch {
-    return false;
-  }
-}
-
 /** @throws UsageError, KvError LOCKED, DAMAGED, DISK_FULL, or UNSUPPORTED_PROTOCOL for newer data */
 export async function* compact(
   given: string,
@@ -123,14 +115,15 @@ async function withNode<Result>(
       throw new KvError("DISK_FULL", `the disk of ${directory} is full, and the table is unchanged; free some space`);
     if (error instanceof NewerFormatError) throw new KvError("UNSUPPORTED_PROTOCOL", error.message);
     if (error instanceof DataDirectoryError) throw new KvError("DAMAGED", error.message);
-    throw error;
+    throw systemCode(error) === "EACCES" ? new Error(causeOf(error)) : error;
   }
 }
 
-/** New files would belong to this user, and the node could not open them. */
+/** Only root can give its new files to the owner. Otherwise the node could not open them. */
 function checkOwner(directory: string): void {
-  const { uid } = statSync(ownedFile(directory));
-  if (uid === (process.geteuid?.() ?? uid)) return;
+  const file = ownedFile(directory);
+  const { uid } = statSync(file);
+  if (uid === (process.geteuid?.() ?? uid) || ownerFor(file)) return;
   throw new UsageError(`${directory} belongs to another user`, { hint: `run the command with: sudo -u '#${uid}'` });
 }
 

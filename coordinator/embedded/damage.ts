@@ -8,10 +8,6 @@ import { salvageAdvice } from "../../storage-node/engine/directory/errors.ts";
 import { positionRecord, type PositionSource } from "../../storage-node/engine/directory/position-file.ts";
 import { replaceFile } from "../server/state-files.ts";
 
-export function causeOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
-}
-
 /** @param node The node's directory. */
 export function formatIsMissing(node: string): string {
   return `${path.join(node, "format.json")} is missing. ${salvageAdvice(node)}`;

@@ -26,6 +26,7 @@ import { HeldElsewhereError, lockDataDirectory, recordedPid } from "../../shared
 import { DirectoryInUseError, type DirectoryLock } from "../../shared/process/directory-lock.ts";
 import { syncDirectoryBlocking } from "../../shared/process/file-system.ts";
 import { sleep } from "../../shared/process/timers.ts";
+import { createForOwner } from "../../shared/process/ownership.ts";
 import { shellWord } from "../../shared/text.ts";
 import type { PositionSource } from "../../storage-node/engine/directory/position-file.ts";
 import { isNoSpace } from "../../storage-node/engine/wal/files.ts";
@@ -113,7 +114,7 @@ export class StoreDirectory implements Home {
 
   describe(cluster: ClusterId, address?: string): void {
     const marker = path.join(storeDirectory(this.path), EMBEDDED_MARKER);
-    if (!existsSync(marker)) writeFileSync(marker, "");
+    if (!existsSync(marker) && !createForOwner(marker)) writeFileSync(marker, "");
     const portFile = path.join(storeDirectory(this.path), PORT_FILE);
     rmSync(portFile, { force: true });
     const known = intactClusterFile(this.clusterFile);

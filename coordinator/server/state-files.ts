@@ -9,7 +9,7 @@
 // Both have a checksum. A file that is deleted or damaged while the coordinator runs is written
 // again, or the next start would not know its cluster. A deleted directory is not recreated.
 
-import { accessSync, constants, existsSync, linkSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { accessSync, constants, existsSync, linkSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
 import path from "node:path";
 import { readClusterFile, readJson } from "../../shared/client/connection/cluster-file.ts";
@@ -20,6 +20,7 @@ import { DirectoryInUseError, LOCK_FILE, lockDirectory } from "../../shared/proc
 import { renameFileBlocking, syncDirectoryBlocking } from "../../shared/process/file-system.ts";
 import type { ClusterId } from "../../shared/model/record.ts";
 import { clearTimeout, setTimeout } from "../../shared/process/timers.ts";
+import { causeOf, createForOwner, makeDirectory } from "../../shared/process/ownership.ts";
 import type { LocalVoterFile } from "../core/election/local-voter.ts";
 
 /** Coordinators that can share one cluster file. */
@@ -32,10 +33,10 @@ export function checkWritable(file: string, otherwise = "use another --cluster-f
   if (existsSync(file)) return;
   const directory = path.dirname(file);
   try {
-    mkdirSync(directory, { recursive: true });
+    makeDirectory(directory);
     accessSync(directory, constants.W_OK);
   } catch (error) {
-    const { message } = error as NodeJS.ErrnoException;
+    const message = causeOf(error);
     throw new KvError("BAD_REQUEST", `cannot write to ${directory} (${message}); make it writable, or ${otherwise}`);
   }
 }
@@ -62,7 +63,7 @@ async function claimVoterFile(clusterFile: string): Promise<ClaimedVoterFile> {
 
 async function lockVoterFile(file: string): Promise<ClaimedVoterFile> {
   const directory = lockOf(file);
-  mkdirSync(directory, { recursive: true });
+  makeDirectory(directory);
   const lock = await lockDirectory(directory);
   return { file, release: () => lock.release() };
 }
@@ -113,7 +114,9 @@ export class CoordinatorFiles {
   static async open(clusterFile: string, warn: (text: string) => void): Promise<CoordinatorFiles> {
     const voterFile = await claimVoterFile(clusterFile).catch((error: Error) => {
       if (error instanceof DirectoryInUseError) throw error;
-      warn(`This coordinator cannot vote: ${error.message}. Free some disk space, then restart it.`);
+      const isDenied = (error as NodeJS.ErrnoException).code === "EACCES";
+      const next = isDenied ? "Then restart it" : "Free some disk space, then restart it";
+      warn(`This coordinator cannot vote: ${causeOf(error)}. ${next}.`);
       return undefined;
     });
     const files = new CoordinatorFiles(clusterFile, voterFile, warn);
@@ -184,7 +187,7 @@ export class CoordinatorFiles {
       writeDurably(file, withChecksum(record), (written) => renameFileBlocking(written, file));
     } catch (error) {
       if (!this.#voterFailed)
-        this.#warn(`This coordinator cannot vote until ${file} can be written: ${(error as Error).message}`);
+        this.#warn(`This coordinator cannot vote until ${file} can be written: ${causeOf(error)}`);
       this.#voterFailed = true;
       return false;
     }
@@ -206,7 +209,7 @@ export class CoordinatorFiles {
     } catch (error) {
       if (isNew && error instanceof OtherClusterError) throw error;
       const join = content.addresses.map((address) => ` --join ${address}`).join("");
-      const why = (error as Error).message;
+      const why = causeOf(error);
       if (!this.#clusterFailed)
         this.#warn(`Cannot write ${file}: ${why}. The cluster works, but a restart needs${join}`);
       this.#clusterFailed = true;
@@ -251,9 +254,10 @@ function installClusterFile(written: string, file: string, cluster: ClusterId): 
 /** Writes and fsyncs a temporary file. @param install Moves it into place. */
 function writeDurably(file: string, content: object, install: (written: string) => void): void {
   const directory = path.dirname(file);
-  mkdirSync(directory, { recursive: true });
+  makeDirectory(directory);
   const temporary = `${file}.${process.pid}.new`;
   try {
+    createForOwner(temporary);
     writeFileSync(temporary, `${JSON.stringify(content)}\n`, { mode: 0o600, flush: true });
     install(temporary);
   } finally {

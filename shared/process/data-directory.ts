@@ -25,6 +25,8 @@ export const SECRET_FILE = "secret";
 export const POSITION_FILE = "position";
 /** Only read: release 3b11b5fd records the position under this name. */
 export const OLD_POSITION_FILE = "position.json";
+/** The beginning of the names of old files that are kept in a node's directory. */
+export const ASIDE = "before-";
 
 /** Where `open(directory)` keeps its files. For `data`, that is the directory of `up`. */
 export function storeDirectory(directory: string): string {

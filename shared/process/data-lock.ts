@@ -13,13 +13,15 @@
 // The name is all there is, so a record needs no space and is never half written. It is a socket
 // because Node.js deletes those when a process ends by itself.
 
-import { readdirSync, rmSync, statfsSync, statSync, writeFileSync } from "node:fs";
+import { constants, existsSync, readdirSync, rmSync, statfsSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { DirectoryInUseError, type DirectoryLock, isLockFile, lockDirectory } from "./directory-lock.ts";
 import { bootId, shortHash } from "./machine.ts";
 import { isThreadRecord, recordThread } from "./thread-record.ts";
 import { announceAt, closeAll, type Held, listenerAt } from "./unix-sockets.ts";
 import { IS_WINDOWS } from "./windows.ts";
+import { chownAdvice } from "./ownership.ts";
+import { isAllowed } from "./user.ts";
 
 const RECORD = /^lock-held-(local|shared)-([\da-f]{12})-(\d+)\.sock$/;
 
@@ -55,15 +57,33 @@ interface HolderRecord extends View {
 
 /** The holder may be alive, but this process cannot ask it. */
 export class HeldElsewhereError extends DirectoryInUseError {
-  constructor(directory: string, pid: string, files: readonly string[]) {
+  constructor(directory: string, pid: string, message: string) {
     super(directory, pid);
-    const who = `a process on another machine or mount (pid ${pid})`;
-    this.message = `${who} has opened ${directory}, and has not closed it. If it has ended, delete ${files.join(" and ")}`;
+    this.message = message;
   }
 }
 
 /** @throws DirectoryInUseError if another process has locked it, or may have */
 export async function lockDataDirectory(directory: string): Promise<DirectoryLock> {
+  try {
+    return await lockAndRecord(directory);
+  } catch (error) {
+    const text = error instanceof DirectoryInUseError ? deniedLockText(directory) : undefined;
+    throw text === undefined ? error : new HeldElsewhereError(directory, recordedPid(directory), text);
+  }
+}
+
+/** A socket of another user looks alive even after a kill. Undefined if the lock has none. */
+export function deniedLockText(directory: string): string | undefined {
+  const sockets = namesIn(directory).filter((name) => isLockFile(name) || isHolderRecord(name));
+  const denied = sockets
+    .map((name) => join(directory, name))
+    .find((file) => !isAllowed(file, constants.W_OK) && existsSync(file));
+  const advice = denied && chownAdvice(denied, directory);
+  return advice && `cannot find out whether a process uses ${directory} (EACCES): ${advice}`;
+}
+
+async function lockAndRecord(directory: string): Promise<DirectoryLock> {
   const own = viewOf(directory);
   checkNoneElsewhere(directory, own); // the lock would replace that holder's socket
   const lock = await lockDirectory(directory);
@@ -120,7 +140,13 @@ function checkNoneElsewhere(directory: string, own: View): void {
   // An embedded store also locks the directory of its node. The user should learn of both at once.
   const below = readdirSync(directory).map((name) => join(directory, name));
   const files = [directory, ...below].flatMap(elsewhere).map(({ file }) => file);
-  throw new HeldElsewhereError(directory, holder.pid, files);
+  const who = `a process on another machine or mount (pid ${holder.pid})`;
+  const advice = `If it has ended, delete ${files.join(" and ")}`;
+  throw new HeldElsewhereError(
+    directory,
+    holder.pid,
+    `${who} has opened ${directory}, and has not closed it. ${advice}`,
+  );
 }
 
 /** A record answers if its holder has lost the lock's own socket. */

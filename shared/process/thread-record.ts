@@ -16,6 +16,7 @@ import { identityOf } from "./data-directory.ts";
 import { DirectoryInUseError } from "./directory-lock.ts";
 import { bootId, shortHash, systemText } from "./machine.ts";
 import { addressOf, closeAll, type Held } from "./unix-sockets.ts";
+import { createForOwner } from "./ownership.ts";
 
 const RECORD = /^lock-thread-(\d+)-((\d+)-[\da-f]{12})$/;
 /** Among the fields of proc_pid_stat(5) that follow the name. */
@@ -40,6 +41,7 @@ export function recordThread(directory: string): Held {
   }
   if (own === undefined) return { close: () => {} };
   const file = join(directory, `lock-thread-${process.pid}-${own}`);
+  createForOwner(file);
   writeFileSync(file, "");
   const address = addressOf(file); // stays valid if the directory is moved
   return { close: () => closeAll({ close: () => rmSync(address.path, { force: true }) }, address) };

@@ -8,6 +8,7 @@ import { connect, createServer, type Server, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { basename, dirname, join, resolve as absolute } from "node:path";
 import { IS_WINDOWS } from "./windows.ts";
+import { chownAdvice, giveToOwner, ownerFor } from "./ownership.ts";
 
 const ANSWER_TIMEOUT_MS = 1000;
 /** Longest path of a socket. Some systems allow a little more. */
@@ -24,20 +25,24 @@ export interface Held {
 
 /**
  * Undefined if the socket exists, whether its process is alive or not.
- * @param shown The socket's path in errors.
+ * @param file The socket's usual path, if `path` is a shortcut to it.
  * @throws Error if the file system has no sockets, or cannot be written
  */
-export function listenOn(path: string, shown = path): Promise<Server | undefined> {
+export function listenOn(path: string, file = path): Promise<Server | undefined> {
   return new Promise((resolve, reject) => {
     const server = createServer();
     // Later errors mean that one connection could not be accepted, which does not matter.
     server.on("error", (error: NodeJS.ErrnoException) => {
       if (error.code === "EADDRINUSE") resolve(undefined);
-      else if (NO_SOCKETS.includes(error.code ?? "")) reject(new Error(noSocketsText(shown)));
-      else reject(Object.assign(error, { message: error.message.replace(path, () => shown) }));
+      else if (NO_SOCKETS.includes(error.code ?? "")) reject(new Error(noSocketsText(file)));
+      else reject(Object.assign(error, { path: file, message: error.message.replace(path, () => file) }));
     });
     // Without `exclusive`, the workers of `node:cluster` would share one socket.
-    server.listen({ path, exclusive: true }, () => resolve(server));
+    server.listen({ path, exclusive: true }, () => {
+      const owner = path.startsWith("\0") ? undefined : ownerFor(file);
+      if (owner) giveToOwner(path, owner);
+      resolve(server);
+    });
   });
 }
 
@@ -129,9 +134,10 @@ export async function connectAt(file: string): Promise<Socket | undefined> {
     await new Promise((resolve, reject) => socket.once("connect", resolve).on("error", reject));
     return socket.unref();
   } catch (error) {
-    if ([...NO_LISTENER, "EAGAIN", "ECONNRESET"].includes((error as NodeJS.ErrnoException).code ?? ""))
-      return undefined;
-    throw error;
+    const { code = "" } = error as NodeJS.ErrnoException;
+    if ([...NO_LISTENER, "EAGAIN", "ECONNRESET"].includes(code)) return undefined;
+    const advice = code === "EACCES" ? chownAdvice(file, dirname(file)) : undefined;
+    throw advice === undefined ? error : Object.assign(new Error(`${code}: ${advice}`), { code });
   } finally {
     address?.close();
   }

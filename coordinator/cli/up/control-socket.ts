@@ -21,6 +21,7 @@ import { checkWritable } from "../../server/state-files.ts";
 import { DirectoryInUseError, type DirectoryLock, lockDirectory } from "../../../shared/process/directory-lock.ts";
 import { inodeOf, listenOn } from "../../../shared/process/unix-sockets.ts";
 import { userId } from "../../../shared/process/user.ts";
+import { chownAdvice, makeDirectory } from "../../../shared/process/ownership.ts";
 import { nodesWithData } from "./copied-directory.ts";
 
 const SOCKET = "control.sock";
@@ -179,7 +180,7 @@ export class ControlSocket {
  */
 async function lockSupervisor(directory: string): Promise<DirectoryLock | undefined> {
   try {
-    mkdirSync(path.join(directory, LOCK), { recursive: true });
+    makeDirectory(path.join(directory, LOCK));
   } catch (error) {
     if (["ENOSPC", "EDQUOT"].includes((error as NodeJS.ErrnoException).code ?? "")) return undefined;
     throw error;
@@ -321,7 +322,9 @@ function refusedError(file: string, { code, message }: NodeJS.ErrnoException): K
   if (owner === undefined || owner === userId())
     return new KvError("NODE_UNREACHABLE", `cannot find out whether a cluster runs in ${directory}: ${message}`);
   const text = `the cluster in ${directory} belongs to the user with id ${owner}, and only this user can start or stop it`;
-  return new KvError("BAD_REQUEST", `${text}: sudo -u '#${owner}' ./runtime down`);
+  const advice = chownAdvice(file);
+  const ifEnded = advice === undefined ? "" : `. If it has ended: ${advice}`;
+  return new KvError("BAD_REQUEST", `${text}: sudo -u '#${owner}' ./runtime down${ifEnded}`);
 }
 
 /** Returns undefined if there is none in time. */

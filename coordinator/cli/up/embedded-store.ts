@@ -4,7 +4,7 @@
 // other directory, data/up becomes a link to the store. No data moves, so there is no step that a
 // crash could leave half done, and commands and `connect()` find the cluster where they always do.
 
-import { existsSync, lstatSync, readdirSync, readlinkSync, realpathSync, symlinkSync } from "node:fs";
+import { constants, existsSync, lstatSync, readdirSync, readlinkSync, realpathSync, symlinkSync } from "node:fs";
 import path from "node:path";
 import { readClusterFile } from "../../../shared/client/connection/cluster-file.ts";
 import { findDefaultSeeds, UP_DIRECTORY } from "../../../shared/client/connection/default-cluster.ts";
@@ -16,10 +16,12 @@ import {
   identityOf,
   storeDirectory,
 } from "../../../shared/process/data-directory.ts";
-import { recordedPid } from "../../../shared/process/data-lock.ts";
+import { deniedLockText, recordedPid } from "../../../shared/process/data-lock.ts";
 import { DirectoryInUseError, LOCK_FILE, lockHolder } from "../../../shared/process/directory-lock.ts";
 import { syncDirectoryBlocking } from "../../../shared/process/file-system.ts";
-import { causeOf, checkNode, formatIsMissing } from "../../embedded/damage.ts";
+import { isAllowed } from "../../../shared/process/user.ts";
+import { causeOf } from "../../../shared/process/ownership.ts";
+import { checkNode, formatIsMissing } from "../../embedded/damage.ts";
 import { UsageError } from "../../shell/failure.ts";
 import { safeText } from "../../shell/text.ts";
 import { shellText } from "./child-process.ts";
@@ -107,7 +109,10 @@ export async function checkStore(store: string): Promise<void> {
   const shown = safeText(store);
   const who = await applicationOf(store);
   if (who !== undefined)
-    throw new KvError("LOCKED", `${who} has the store in ${shown} open; stop it, then type this command again`);
+    throw new KvError(
+      "LOCKED",
+      deniedLockText(store) ?? `${who} has the store in ${shown} open; stop it, then type this command again`,
+    );
   if (!isEmbedded(store)) return;
   if (nodesWithData(store).length === 0 && existsSync(path.join(store, "A", "table")))
     throw new KvError("BAD_REQUEST", formatIsMissing(path.join(shown, "A")));
@@ -119,6 +124,7 @@ export async function checkStore(store: string): Promise<void> {
     readClusterFile(path.join(store, "cluster.json"));
   } catch (error) {
     if (!(error instanceof KvError) || error.code !== "BAD_REQUEST") throw error;
+    if (!isAllowed(path.join(store, "cluster.json"), constants.R_OK)) throw error;
     throw new KvError("BAD_REQUEST", `the store in ${shown} has a damaged cluster.json; open() writes it again`);
   }
 }

@@ -16,6 +16,7 @@ import { type Fields, fieldsIn } from "../../../shared/json.ts";
 import { SECRET_FILE, SHARED_SOCKET } from "../../../shared/process/data-directory.ts";
 import { connectAt, type Held, serveAt } from "../../../shared/process/unix-sockets.ts";
 import { IS_WINDOWS } from "../../../shared/process/windows.ts";
+import { createForOwner } from "../../../shared/process/ownership.ts";
 
 const PROOF_CHARS = 32;
 const LINE_CHARS_MAX = 1_024;
@@ -47,7 +48,8 @@ export async function listenForGuests(
 ): Promise<Held> {
   const secret = randomBytes(PROOF_CHARS).toString("hex");
   const [guestProof, proof] = halvesOf(secret);
-  writeFileSync(path.join(store, SECRET_FILE), secret, { mode: 0o600, flag: "wx" });
+  const secretFile = path.join(store, SECRET_FILE);
+  writeFileSync(secretFile, secret, { mode: 0o600, flag: createForOwner(secretFile) ? "r+" : "wx" });
   const check = async (socket: Socket): Promise<void> => {
     const line = await firstLine(socket);
     if (!isSame(line?.["proof"], guestProof)) return void socket.destroy();

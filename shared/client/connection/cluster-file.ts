@@ -8,6 +8,7 @@ import type { ClusterFile } from "../../model/cluster-state.ts";
 import { KvError } from "../../errors.ts";
 import { isEmbeddedAddress } from "../../model/embedded-address.ts";
 import { PORT_FILE, storeDirectory } from "../../process/data-directory.ts";
+import { causeOf } from "../../process/ownership.ts";
 
 /** Returns undefined if there is no such file. @throws KvError if it is damaged, or too new */
 export function readJson(file: string): Readonly<Record<string, unknown>> | undefined {
@@ -15,9 +16,8 @@ export function readJson(file: string): Readonly<Record<string, unknown>> | unde
   try {
     text = readFileSync(file, "utf8");
   } catch (error) {
-    const { code, message } = error as NodeJS.ErrnoException;
-    if (code === "ENOENT") return undefined;
-    throw new KvError("BAD_REQUEST", `${file} cannot be read: ${message}`);
+    if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
+    throw new KvError("BAD_REQUEST", `${file} cannot be read: ${causeOf(error)}`);
   }
   const fields = checkedFields(text);
   if (!fields) throw damaged(file);

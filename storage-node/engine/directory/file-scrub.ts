@@ -10,6 +10,7 @@ import { closeSync, constants, fsyncSync, ftruncateSync, openSync, writeFileSync
 import { join } from "node:path";
 import { identityOf } from "../../../shared/process/data-directory.ts";
 import { clearTimeout, setTimeout, sleep } from "../../../shared/process/timers.ts";
+import { createForOwner } from "../../../shared/process/ownership.ts";
 import { hasReplicas } from "../control-state.ts";
 import type { Check } from "../table/check.ts";
 import type { Damage } from "../table/damage.ts";
@@ -198,6 +199,7 @@ export class FileScrub {
 
 /** In place, because that needs no space, and the old content is useless. */
 function overwrite(path: string, bytes: Buffer): void {
+  createForOwner(path);
   const descriptor = openSync(path, constants.O_WRONLY | constants.O_CREAT, 0o600);
   try {
     writeFileSync(descriptor, bytes);

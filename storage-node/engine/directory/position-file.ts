@@ -13,6 +13,7 @@ import { checkedFieldsInFile, withChecksum } from "../../../shared/process/check
 import { POSITION_FILE } from "../../../shared/process/data-directory.ts";
 import { renameFile } from "../../../shared/process/file-system.ts";
 import { clearInterval, setInterval } from "../../../shared/process/timers.ts";
+import { createForOwner } from "../../../shared/process/ownership.ts";
 import type { ControlState, Engine } from "../engine.ts";
 
 const CHECK_MS = 1_000;
@@ -66,9 +67,14 @@ export class PositionRecorder {
   /** Best effort: the disk may be full. */
   async record(): Promise<void> {
     const text = `${JSON.stringify(positionRecord(this.#engine))}\n`;
-    await writeFile(`${this.#file}.tmp`, text, { mode: 0o600, flush: true })
-      .then(() => renameFile(`${this.#file}.tmp`, this.#file))
-      .catch(() => {});
+    const temporary = `${this.#file}.tmp`;
+    try {
+      createForOwner(temporary);
+      await writeFile(temporary, text, { mode: 0o600, flush: true });
+      await renameFile(temporary, this.#file);
+    } catch {
+      // The old file is still a lower bound.
+    }
   }
 
   #recordChange(): void {

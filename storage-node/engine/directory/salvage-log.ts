@@ -13,6 +13,7 @@ import { compare, format, highest, isZero, type OwnerId, type Version, ZERO } fr
 import { isDamaged } from "../../../shared/errors.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { syncDirectory } from "../../../shared/process/file-system.ts";
+import { createForOwner, giveToOwner } from "../../../shared/process/ownership.ts";
 import { readBody, RecordCursor, versionAt, writesAmong } from "../codec.ts";
 import { hasReplicas, slotState } from "../control-state.ts";
 import type { ControlRecord } from "../engine.ts";
@@ -131,8 +132,11 @@ export async function keepSegments(
   loss: LogLoss,
 ): Promise<void> {
   await mkdir(folder, { mode: 0o700 });
+  giveToOwner(folder);
+  createForOwner(join(folder, "report"));
   await writeFile(join(folder, "report"), `${JSON.stringify(loss)}\n`, { mode: 0o600, flush: true });
   for (const name of segments.map(({ number }) => segmentName(number))) {
+    createForOwner(join(folder, name));
     await copyFile(join(directory, name), join(folder, name), constants.COPYFILE_FICLONE);
     const copy = await open(join(folder, name), "r+");
     try {

@@ -13,9 +13,10 @@ import type { NodeId } from "../../../shared/model/record.ts";
 import { isDataLockFile, lockDataDirectory } from "../../../shared/process/data-lock.ts";
 import { DirectoryInUseError } from "../../../shared/process/directory-lock.ts";
 import { removeDirectory, syncDirectoryBlocking } from "../../../shared/process/file-system.ts";
-import { POSITION_FILE } from "../../../shared/process/data-directory.ts";
+import { ASIDE, POSITION_FILE } from "../../../shared/process/data-directory.ts";
+import { createForOwner, giveToOwner } from "../../../shared/process/ownership.ts";
 import { isPreparing, segmentNumber } from "../wal/segments.ts";
-import { ASIDE, openParts, TABLE_DIRECTORY } from "./data-directory.ts";
+import { openParts, TABLE_DIRECTORY } from "./data-directory.ts";
 import { DamagedDirectoryError } from "./errors.ts";
 import { FORMAT_FILE } from "./format-file.ts";
 
@@ -52,6 +53,7 @@ export async function setRestoredDataAside(directory: string): Promise<Restored>
     if (names.length === 0) return { id, aside: undefined };
     const aside = freeName(directory, RESTORED);
     mkdirSync(aside);
+    giveToOwner(aside);
     // The format file goes first. If the move is interrupted, the next start refuses the rest, and
     // the operator repeats it.
     move([FORMAT_FILE, ...names], directory, aside);
@@ -65,6 +67,8 @@ export function setDamagedDataAside(directory: string, rejoin: Rejoin): Promise<
     const [moving, aside] = [join(directory, MOVING), freeName(directory, HEALING)];
     const isOurs = (name: string): boolean => segmentNumber(name) !== undefined || isPreparing(name);
     mkdirSync(moving);
+    giveToOwner(moving);
+    createForOwner(join(moving, NOTE_FILE));
     writeFileSync(join(moving, NOTE_FILE), `${JSON.stringify(rejoin)}\n`, { mode: 0o600, flush: true });
     move([FORMAT_FILE, POSITION_FILE, TABLE_DIRECTORY, ...readdirSync(directory).filter(isOurs)], directory, moving);
     renameSync(moving, aside);

@@ -10,6 +10,7 @@ import { join } from "node:path";
 import { isDamaged } from "../../../shared/errors.ts";
 import { SLOTS } from "../../../shared/limits.ts";
 import { nextKey, type StoredRecord, type Version } from "../../../shared/model/record.ts";
+import { createForOwner } from "../../../shared/process/ownership.ts";
 import { type Body, LazyEntry, readBody, versionAt } from "../codec.ts";
 import type { EngineLimits, KeyRange, ListedEntry, WalkRange } from "../engine.ts";
 import { emptySummary, type MutableSummary } from "../slot-summary.ts";
@@ -354,10 +355,13 @@ export class GuardedTable {
     if (old?.length === bytes.length && !old.includes("\0\0") && !decodeCopy(old))
       this.scrub.report(`${path} was damaged, and is written again`);
     this.#hasStateCopy = false;
-    await writeFile(path, bytes, { mode: 0o600 }).then(
-      () => (this.#hasStateCopy = true),
-      () => {},
-    );
+    try {
+      createForOwner(path);
+      await writeFile(path, bytes, { mode: 0o600 });
+      this.#hasStateCopy = true;
+    } catch {
+      // The table itself has the record.
+    }
   }
 
   /**

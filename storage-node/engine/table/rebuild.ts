@@ -14,6 +14,7 @@ import { isJournal } from "../../../shared/model/journal.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { removeDirectory, removeFile, renameFile, syncDirectory } from "../../../shared/process/file-system.ts";
 import { nextIteration } from "../../../shared/process/timers.ts";
+import { createForOwner, ownerFor } from "../../../shared/process/ownership.ts";
 import type { EngineLimits } from "../engine.ts";
 import {
   addContribution,
@@ -96,12 +97,17 @@ export async function rebuild(table: GuardedTable, options: RebuildOptions): Pro
   const { file, copy: target } = placesOf(directory);
   try {
     await removeUnfinishedCopy(directory);
-    await checkFiles(target);
+    // A link may lead to the table of a third user, which must not change hands.
+    const isLinked = dirname(file) !== directory;
+    await checkFiles(target, isLinked && ownerFor(directory) ? lstatSync(file) : undefined);
     const losses = await writeCopy(table.snapshot, target, options);
     table.release();
     const { keepAs } = options;
     if (keepAs !== undefined) {
-      await link(file, keepAs).catch(() => copyFile(file, keepAs));
+      await link(file, keepAs).catch(() => {
+        createForOwner(keepAs);
+        return copyFile(file, keepAs);
+      });
       await syncDirectory(join(keepAs, ".."));
     }
     // The findings belong to the old file.

@@ -6,6 +6,7 @@
 
 import { closeSync, constants, ftruncateSync, openSync, statSync, unlinkSync } from "node:fs";
 import { resolve } from "node:path";
+import { createForOwner } from "../../../shared/process/ownership.ts";
 
 const STARTS_FILE = "starts";
 /** One kill is no sign of damage. */
@@ -64,6 +65,7 @@ export class StartRecord {
   #write(count: number): void {
     try {
       if (count === 0) return unlinkSync(this.#path);
+      createForOwner(this.#path);
       const descriptor = openSync(this.#path, constants.O_WRONLY | constants.O_CREAT, 0o600);
       try {
         ftruncateSync(descriptor, count);

@@ -16,11 +16,12 @@ import {
   write,
   writeSync,
 } from "node:fs";
-import { mkdir, readdir, readFile, stat, statfs } from "node:fs/promises";
+import { readdir, readFile, stat, statfs } from "node:fs/promises";
 import { constants as osConstants } from "node:os";
 import { promisify } from "node:util";
 import { NO_SPACE_CODES, removeFile, renameFile, syncDirectory } from "../../../shared/process/file-system.ts";
 import { clearInterval, setInterval } from "../../../shared/process/timers.ts";
+import { createForOwner, makeDirectory } from "../../../shared/process/ownership.ts";
 
 /** A file of fixed size that is written in place. */
 export interface DurableFile {
@@ -116,13 +117,12 @@ function readPart(path: string, offset: number, count: number): Buffer {
 }
 
 export const realFiles: FileLayer = {
-  async makeDirectory(path) {
-    await mkdir(path, { recursive: true });
-  },
+  makeDirectory: async (path) => makeDirectory(path),
   names: (directory) => readdir(directory),
   read: (path) => readFile(path),
   readPart,
   async open(path, { create }) {
+    if (create) createForOwner(path);
     const flags = constants.O_WRONLY | (create ? constants.O_CREAT | constants.O_TRUNC : 0) | (dsync ?? 0);
     return new RealFile(await openFile(path, flags, 0o600));
   },
