@@ -6,17 +6,23 @@
 //
 //   lock-held-local-3f2a9c41d07b-4711.sock    kind of file system, hash of boot and device, pid
 //
-// A record is stale if it comes from the same boot and device, or if the disk is local to both
-// sides. Any other one stays until the user deletes it. Each process writes its record before it
-// reads the others, so of two that overlap, at least one gives way.
+// A record is stale if it comes from the same boot and device, if the disk is local to both sides,
+// or if it comes from an earlier boot of this machine. Any other one stays until the user deletes
+// it. Each process writes its record before it reads the others, so of two that overlap, at least
+// one gives way.
+//
+// Release 0.6.0 has to understand that name, so the machine is in a second one. It is only written
+// on a file system that may or may not be local, such as FUSE:
+//
+//   lock-boot-8c1d02e7b6a4-5e90f3a1c2d8.sock    hash of boot, hash of `placeOf` and the hash above
 //
 // The name is all there is, so a record needs no space and is never half written. It is a socket
 // because Node.js deletes those when a process ends by itself.
 
-import { constants, existsSync, readdirSync, rmSync, statfsSync, statSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { constants, existsSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { DirectoryInUseError, type DirectoryLock, isLockFile, lockDirectory } from "./directory-lock.ts";
-import { bootId, shortHash } from "./machine.ts";
+import { bootId, isOnLocalDisk, placeOf, shortHash } from "./machine.ts";
 import { isThreadRecord, recordThread } from "./thread-record.ts";
 import { announceAt, closeAll, type Held, listenerAt } from "./unix-sockets.ts";
 import { IS_WINDOWS } from "./windows.ts";
@@ -24,30 +30,14 @@ import { chownAdvice } from "./ownership.ts";
 import { isAllowed } from "./user.ts";
 
 const RECORD = /^lock-held-(local|shared)-([\da-f]{12})-(\d+)\.sock$/;
-
-/** File systems that only one kernel mounts at a time, by their type in statfs(2). */
-const LOCAL_TYPES = {
-  bcachefs: 0xca_45_1a_4e,
-  btrfs: 0x91_23_68_3e,
-  ecryptfs: 0xf1_5f,
-  ext4: 0xef_53,
-  f2fs: 0xf2_f5_20_10,
-  jfs: 0x31_53_46_4a,
-  nilfs: 0x34_34,
-  overlayfs: 0x79_4c_76_30,
-  ramfs: 0x85_84_58_f6,
-  reiserfs: 0x52_65_49_73,
-  tmpfs: 0x01_02_19_94,
-  ubifs: 0x24_05_19_05,
-  wslfs: 0x53_46_48_46,
-  xfs: 0x58_46_53_42,
-  zfs: 0x2f_c1_2f_c1,
-};
+const BOOT_RECORD = /^lock-boot-([\da-f]{12})-([\da-f]{12})\.sock$/;
 
 /** How a process sees a directory. */
 interface View {
   readonly kind: string;
   readonly mount: string;
+  /** Only for this process, and only if it writes a boot record. */
+  readonly place?: string | undefined;
 }
 
 interface HolderRecord extends View {
@@ -98,7 +88,7 @@ async function lockAndRecord(directory: string): Promise<DirectoryLock> {
   try {
     await removeStaleRecords(directory, own);
     records.push(recordThread(directory));
-    records.push(await writeRecord(directory, own));
+    for (const name of recordNames(own)) records.push(await writeRecord(directory, name));
     checkNoneElsewhere(directory, own);
     return { release };
   } catch (error) {
@@ -109,7 +99,7 @@ async function lockAndRecord(directory: string): Promise<DirectoryLock> {
 
 /** Whether a name in a directory belongs to its lock, and so is no data. */
 export function isDataLockFile(name: string): boolean {
-  return isLockFile(name) || isHolderRecord(name) || isThreadRecord(name);
+  return isLockFile(name) || isHolderRecord(name) || BOOT_RECORD.test(name) || isThreadRecord(name);
 }
 
 export function isHolderRecord(name: string): boolean {
@@ -121,16 +111,29 @@ export function recordedPid(directory: string): string {
   return recordsIn(directory)[0]?.pid ?? "";
 }
 
-/**
- * Other systems do not name their types. A container on them sees a shared one, which is enough.
- */
 function viewOf(directory: string): View {
-  const isLocal = process.platform !== "linux" || Object.values(LOCAL_TYPES).includes(statfsSync(directory).type >>> 0);
-  return { kind: isLocal ? "local" : "shared", mount: shortHash(`${bootId()} ${statSync(directory).dev}`) };
+  const mount = shortHash(`${bootId()} ${statSync(directory).dev}`);
+  return isOnLocalDisk(directory) ? { kind: "local", mount } : { kind: "shared", mount, place: placeOf(directory) };
 }
 
-function isElsewhere(record: View, own: View): boolean {
-  return record.mount !== own.mount && (record.kind !== "local" || own.kind !== "local");
+/** The boot record comes first and goes last, so that a kill never leaves the other without it. */
+function recordNames({ kind, mount, place }: View): string[] {
+  const held = `lock-held-${kind}-${mount}-${process.pid}.sock`;
+  return place === undefined ? [held] : [`lock-boot-${shortHash(bootId())}-${shortHash(place + mount)}.sock`, held];
+}
+
+function isElsewhere(record: HolderRecord, own: View): boolean {
+  if (record.mount === own.mount || (record.kind === "local" && own.kind === "local")) return false;
+  return !isOfEarlierBoot(record, own);
+}
+
+/** Within one boot, the holder may be alive behind another mount at the same place. */
+function isOfEarlierBoot({ file, mount }: HolderRecord, { place }: View): boolean {
+  if (place === undefined) return false;
+  return namesIn(dirname(file)).some((name) => {
+    const [, boot, where] = BOOT_RECORD.exec(name) ?? [];
+    return where === shortHash(place + mount) && boot !== shortHash(bootId());
+  });
 }
 
 function checkNoneElsewhere(directory: string, own: View): void {
@@ -155,10 +158,11 @@ async function removeStaleRecords(directory: string, own: View): Promise<void> {
     if (!IS_WINDOWS && (await listenerAt(file, false)) !== undefined) throw new DirectoryInUseError(directory, pid);
     rmSync(file, { force: true });
   }
+  for (const name of namesIn(directory)) if (BOOT_RECORD.test(name)) rmSync(join(directory, name), { force: true });
 }
 
-async function writeRecord(directory: string, { kind, mount }: View): Promise<Held> {
-  const file = join(directory, `lock-held-${kind}-${mount}-${process.pid}.sock`);
+async function writeRecord(directory: string, name: string): Promise<Held> {
+  const file = join(directory, name);
   if (IS_WINDOWS) {
     writeFileSync(file, "");
     return { close: () => rmSync(file, { force: true }) };

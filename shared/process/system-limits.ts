@@ -1,11 +1,12 @@
 // Reads the resource limits of this process (`ulimit`). Linux only: elsewhere they are Infinity.
 // The soft limit of open files needs no care, because Node.js raises it to the hard one.
 
-import { readdirSync, readFileSync } from "node:fs";
+import { readdirSync } from "node:fs";
+import { systemText } from "./machine.ts";
 
 /** The most files and sockets that this process may have open. */
 export function openFilesMax(): number {
-  return limitIn(read("self/limits"), "Max open files");
+  return limitIn(systemText("/proc/self/limits"), "Max open files");
 }
 
 /** How many more it may open. */
@@ -16,12 +17,12 @@ export function openFilesLeft(): number {
 
 /** One line for each memory map of this process. That of a file ends with its path. */
 export function memoryMaps(): string[] {
-  return read("self/maps").split("\n").slice(0, -1);
+  return systemText("/proc/self/maps").split("\n").slice(0, -1);
 }
 
 /** How many more memory maps the kernel allows this process. */
 export function memoryMapsLeft(): number {
-  return Number(read("sys/vm/max_map_count") || Infinity) - memoryMaps().length;
+  return Number(systemText("/proc/sys/vm/max_map_count") || Infinity) - memoryMaps().length;
 }
 
 /** The stack's end never moves, and reading thousands of maps takes milliseconds. */
@@ -30,7 +31,11 @@ let stackMap: string | undefined;
 /** The virtual address space that is left for memory-mapped files. */
 export function addressBytesLeft(): number {
   stackMap ??= memoryMaps().find((map) => map.endsWith("[stack]"));
-  return addressBytesIn({ limits: read("self/limits"), maps: stackMap ?? "", status: read("self/status") });
+  return addressBytesIn({
+    limits: systemText("/proc/self/limits"),
+    maps: stackMap ?? "",
+    status: systemText("/proc/self/status"),
+  });
 }
 
 /** @param files The texts of the files in `/proc/self`. Empty if there are none. */
@@ -52,12 +57,4 @@ function processorLimit(maps: string): number {
 function limitIn(limits: string, name: string): number {
   const line = limits.split("\n").find((one) => one.startsWith(name)) ?? "";
   return Number(/^\d+/.exec(line.slice(name.length).trim())?.[0] ?? Infinity);
-}
-
-function read(name: string): string {
-  try {
-    return readFileSync(`/proc/${name}`, "utf8");
-  } catch {
-    return ""; // not Linux, or hidden
-  }
 }

@@ -1,7 +1,8 @@
 // The lock's record keeps out a process on another machine or mount. Here the other side is a
-// renamed record, and a mocked type of file system.
+// renamed record, and a mocked machine and file system.
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
+import os from "node:os";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, expect, test, vi } from "vitest";
@@ -90,4 +91,73 @@ test("a holder stops when another process has taken its lock, but not when that 
   leaveRecord(node, "shared", OTHER_MOUNT);
   const stopped = { code: "STORE_FAILED", message: expect.stringContaining("another process has taken") };
   await soon(() => expect(kv.put("a", "2")).rejects.toMatchObject(stopped));
+});
+
+const MACHINE = {
+  boot: "first",
+  host: "shop",
+  id: "5d1c\n",
+  type: 0x65_73_55_46,
+  point: "/mnt/a\\040disk",
+  source: "fuseblk /dev/sdb1",
+};
+type Machine = Partial<typeof MACHINE>;
+
+function runOn(changes: Machine): void {
+  const { boot, host, id, type, point, source } = { ...MACHINE, ...changes };
+  vi.restoreAllMocks();
+  const read = fs.readFileSync;
+  const mounts = read("/proc/self/mountinfo", "utf8");
+  const texts: Readonly<Record<string, string>> = {
+    "/proc/sys/kernel/random/boot_id": boot,
+    "/etc/machine-id": id,
+    "/proc/self/mountinfo": mounts.replaceAll(/^(\S+ \S+ \S+) .*/gm, `$1 / ${point} rw shared:1 - ${source} rw`),
+  };
+  vi.spyOn(fs, "readFileSync").mockImplementation((file, options) => texts[String(file)] ?? read(file, options));
+  vi.spyOn(fs, "statfsSync").mockReturnValue({ type } as never);
+  vi.spyOn(os, "hostname").mockReturnValue(host);
+  syncBuiltinESMExports();
+}
+
+async function crashOn(machine: Machine): Promise<void> {
+  runOn(machine);
+  const lock = await lockDataDirectory(folder);
+  const names = fs.readdirSync(folder);
+  await lock.release();
+  for (const name of names) fs.writeFileSync(path.join(folder, name), "");
+}
+
+test("a machine takes its own directory on FUSE after kills and reboots, and no records pile up", async () => {
+  for (const boot of ["first", "first", "second", "third"]) await crashOn({ boot });
+  await (await lockDataDirectory(folder)).release();
+  expect(fs.readdirSync(folder)).toEqual([]);
+});
+
+test.each<[string, Machine, Machine]>([
+  ["another host name", {}, { host: "other" }],
+  ["another machine id", {}, { id: "77aa\n" }],
+  ["another mount point", {}, { point: "/mnt/other" }],
+  ["another device", {}, { source: "fuseblk /dev/sdc1" }],
+  ["an empty machine id", { id: "\n" }, {}],
+  ["a machine id that is not set yet", { id: "uninitialized\n" }, {}],
+  ["NFS", { type: TYPES.shared }, {}],
+  ["sshfs", { source: "fuse.sshfs files:/srv" }, {}],
+])("with %s, the record of another boot stays", async (_, both, after) => {
+  await crashOn(both);
+  runOn({ ...both, ...after, boot: "second" });
+  await expect(lockDataDirectory(folder)).rejects.toThrow("If it has ended, delete");
+});
+
+test("a second mount at the same place is no reboot", async () => {
+  await crashOn({});
+  vi.spyOn(fs, "statSync").mockReturnValueOnce({ dev: -1 } as never);
+  syncBuiltinESMExports();
+  await expect(lockDataDirectory(folder)).rejects.toThrow("If it has ended, delete");
+});
+
+test("a reboot of this machine does not clear the record of another one", async () => {
+  await crashOn({});
+  const file = leaveRecord(folder, "shared", OTHER_MOUNT);
+  runOn({ boot: "second" });
+  await expect(lockDataDirectory(folder)).rejects.toThrow(`delete ${file}`);
 });
