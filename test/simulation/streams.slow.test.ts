@@ -1,7 +1,7 @@
 // What a stream costs its readers and writers, with the real client library on the virtual clock.
-import { expect, onTestFinished, test, vi } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import type { KvClient } from "../../shared/client/client.ts";
-import { headKey, messageKey } from "../../shared/model/stream.ts";
+import { headKey, lockKey, messageKey } from "../../shared/model/stream.ts";
 import { StreamSource } from "../../shared/client/streams/source.ts";
 import { KvError } from "../../shared/errors.ts";
 import { WATCH_SIBLINGS_BYTES_MAX } from "../../shared/limits.ts";
@@ -200,4 +200,94 @@ test.each([
     return await kv.stream(STREAM).add("lost", { timeoutMs: 600 });
   });
   expect(added).toEqual({ id: expired + 1 });
+});
+
+describe("a deletion", () => {
+  interface Clients {
+    readonly near: KvClient;
+    readonly far: KvClient;
+    readonly cluster: ScriptedCluster;
+  }
+
+  /** Runs while `near` keeps writing, and responses take `delayMs` to clients named "far…". */
+  async function beside(
+    write: (near: KvClient) => Promise<unknown>,
+    delayMs: number,
+    use: (clients: Clients) => Promise<void>,
+  ): Promise<void> {
+    const cluster = new ScriptedCluster(1, new Set(), {});
+    const { timers } = cluster.world;
+    await withClient(cluster, async (near) => {
+      await using far = clientOf(cluster, "far");
+      await far.stream(STREAM).add("first");
+      cluster.delay(delayMs, ({ to }) => to.startsWith("far"));
+      const writer = { endMs: timers.now + 100 * delayMs };
+      const writing = (async () => {
+        while (timers.now < writer.endMs) await Promise.all([write(near), sleep(delayMs / 2)]);
+      })();
+      await use({ near, far, cluster });
+      expect(timers.now).toBeLessThan(writer.endMs);
+      writer.endMs = 0;
+      await writing;
+    });
+  }
+
+  const add = (kv: KvClient): Promise<unknown> => kv.stream(STREAM).add("near");
+  const ignoreLock = (kv: KvClient): Promise<unknown> => kv.increment(headKey(STREAM));
+  const holdLock = (kv: KvClient): Promise<unknown> => kv.put(lockKey(STREAM), "a".repeat(16), { ttlMs: 1_000 });
+  const errorOf = (call: Promise<unknown>): Promise<unknown> => call.catch((error: unknown) => error);
+
+  test("ends on a slow link beside a busy writer and another deletion", () =>
+    beside(add, 700, async ({ near, far, cluster }) => {
+      await using rival = clientOf(cluster, "far rival");
+      await Promise.all([far, rival].map((kv) => kv.stream(STREAM).delete()));
+      expect(await near.get(lockKey(STREAM))).toBeNull();
+    }));
+
+  test("gives up, and unlocks the stream, if no lock keeps the head from changing", () =>
+    beside(ignoreLock, 100, async ({ near, far }) => {
+      expect(await errorOf(far.stream(STREAM).delete())).toMatchObject({ code: "OVERLOADED", outcome: "failed" });
+      await far.close();
+      expect(await near.get(lockKey(STREAM))).toBeNull();
+    }));
+
+  test.each(["signal", "close"])("that waits for the lock ends by %s, and leaves that lock", (how) =>
+    beside(
+      (kv) => Promise.all([holdLock(kv), ignoreLock(kv)]),
+      100,
+      async ({ near, far }) => {
+        const controller = new AbortController();
+        const error = errorOf(far.stream(STREAM).delete({ signal: controller.signal }));
+        await sleep(1_000);
+        if (how === "signal") controller.abort();
+        else await far.close();
+        expect(await error).toMatchObject(how === "close" ? { code: "SHUTTING_DOWN" } : { details: { aborted: true } });
+        expect(await near.get(lockKey(STREAM))).not.toBeNull();
+      },
+    ),
+  );
+
+  test.each(["before", "after"])("that is aborted %s it is queued behind an add ends at once", async (when) => {
+    await withClient(new ScriptedCluster(1, new Set(), {}), async (kv) => {
+      const controller = new AbortController();
+      await holdLock(kv);
+      const added = add(kv);
+      if (when === "before") controller.abort();
+      const error = errorOf(kv.stream(STREAM).delete({ signal: controller.signal }));
+      controller.abort();
+      expect(await Promise.race([error, added])).toMatchObject({ code: "CANCELLED" });
+      expect([await added, await add(kv)]).toEqual([{ id: 1 }, { id: 2 }]);
+    });
+  });
+
+  test.each([
+    [100, undefined],
+    [200, expect.objectContaining({ code: "PARTIAL", details: { deleted: 126, last: "SHUTTING_DOWN" } })],
+  ])("of %d chunks makes one more commit after close", async (length, expected) => {
+    await withClient(new ScriptedCluster(1, new Set(), {}), async (kv) => {
+      await kv.putMany(Array.from({ length }, (_, index) => [messageKey(STREAM, 1 + index), ""]));
+      const [error] = await Promise.all([errorOf(kv.stream(STREAM).delete()), kv.close()]);
+      expect(error).toEqual(expected);
+    });
+  });
 });

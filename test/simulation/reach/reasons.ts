@@ -94,7 +94,7 @@ export const REASONS: readonly Reason[] = [
       "coordinator/core/leader.ts": ["acceptedOldData"],
       "coordinator/core/pubsub/subscriptions.ts": ["get patternCount", "subscriberCount", "channels"],
       "coordinator/core/requests/applications.ts": ["imported"],
-      "coordinator/core/transactions/number-adds.ts": ["lastId"],
+      "coordinator/core/transactions/number-adds.ts": ["lastId", "listPage"],
       "coordinator/core/watch/followers.ts": "all",
       "coordinator/core/watch/timelines.ts": ["expireCursors"],
       "coordinator/core/watch/watches.ts": ["isServed"],

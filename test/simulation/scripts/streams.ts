@@ -2,6 +2,8 @@
 import type { KvClient } from "../../../shared/client/client.ts";
 import type { KvError } from "../../../shared/errors.ts";
 import { headKey, messageKey } from "../../../shared/model/stream.ts";
+import { simulateThresholds } from "../mutants/switches.ts";
+import { constantId } from "../mutants/thresholds.ts";
 import { sleep } from "../workloads/application.ts";
 import { libraryClient } from "../workloads/library-client.ts";
 import { Process } from "../world/process.ts";
@@ -38,6 +40,47 @@ function addInOneGroup(cluster: ScriptedCluster, meanwhile = async (): Promise<v
     const messages = await messagesOf(kv);
     return added.map(({ id }) => messages[id - 1]);
   });
+}
+
+interface Contention {
+  /** Of each response to the client that deletes. */
+  readonly delayMs: number;
+  /** Between two adds of the writer. */
+  readonly pauseMs: number;
+  readonly patienceMs: number;
+}
+
+function deleteBesideWriter(cluster: ScriptedCluster, { delayMs, pauseMs, patienceMs }: Contention): Promise<unknown> {
+  const { world } = cluster;
+  return withClient(cluster, async (kv) => {
+    await using near = libraryClient(world, new Process("near", world.timers), 10_000);
+    await near.stream(STREAM).add("near");
+    cluster.delay(delayMs, ({ to }) => to === CLIENT);
+    const far = { result: "starved" };
+    const deleted = kv
+      .stream(STREAM)
+      .delete()
+      .then(() => (far.result = "deleted"), failure);
+    const endMs = world.timers.now + patienceMs;
+    while (far.result !== "deleted" && world.timers.now < endMs)
+      await Promise.all([near.stream(STREAM).add("near"), sleep(pauseMs)]);
+    const { result } = far;
+    await deleted;
+    return result;
+  });
+}
+
+/** Deletes a stream whose tombstones fill dozens of pages, and then calls `use`. */
+function afterLongStream(cluster: ScriptedCluster, use: (kv: KvClient) => Promise<unknown>): Promise<unknown> {
+  const length = 800;
+  simulateThresholds({ [constantId("storage-node/engine/engine.ts", "PASSED_MAX")]: 1 });
+  return withClient(cluster, async (kv) => {
+    await kv.putMany(Array.from({ length }, (_, index) => [messageKey(STREAM, 1 + index), "old"]));
+    await kv.put(headKey(STREAM), String(length));
+    await kv.stream(STREAM).delete();
+    await sleep(500);
+    return await use(kv);
+  }).finally(simulateThresholds);
 }
 
 // While a reader is busy with message 2, the stream is deleted, and grows to 4 again.
@@ -82,6 +125,30 @@ export const STREAM_SCRIPTS: Scripts = {
     withoutRule: ["first", "new"],
   },
 
+  // Listing all tombstones takes longer than the timeout. The leader lists again after each pause.
+  "S1-long": {
+    run: (cluster) =>
+      afterLongStream(cluster, async (kv) => {
+        cluster.delay(100, ({ from, to }) => from === FIRST && to !== CLIENT);
+        const add = async (): Promise<number> => (await kv.stream(STREAM).add("new", { timeoutMs: 1_500 })).id;
+        return await add().then(async (first) => [first, await sleep(1_500).then(add)], failure);
+      }),
+    withRule: [1, 2],
+    withoutRule: "failed",
+  },
+
+  // An import leaves a chunk beyond the head, and below all those tombstones.
+  "S1-buried": {
+    run: (cluster) =>
+      afterLongStream(cluster, async (kv) => {
+        for (const id of [1, 2]) await kv.put(messageKey(STREAM, id), "imported");
+        await kv.put(headKey(STREAM), "1");
+        return (await kv.stream(STREAM).add("new")).id;
+      }),
+    withRule: 3,
+    withoutRule: 2,
+  },
+
   // An import has set the head back, and left the later messages.
   S1: {
     run(cluster) {
@@ -115,24 +182,14 @@ export const STREAM_SCRIPTS: Scripts = {
 
   // Another client adds all the time, and its round trips are much shorter.
   S2: {
-    run(cluster) {
-      const { world } = cluster;
-      return withClient(cluster, async (kv) => {
-        await using near = libraryClient(world, new Process("near", world.timers), 10_000);
-        await near.stream(STREAM).add("near");
-        cluster.delay(40, ({ to }) => to === CLIENT);
-        const far = { result: "starved" };
-        const deleted = kv
-          .stream(STREAM)
-          .delete()
-          .then(() => (far.result = "deleted"));
-        const endMs = world.timers.now + 1_500;
-        while (far.result !== "deleted" && world.timers.now < endMs) await near.stream(STREAM).add("near");
-        const { result } = far;
-        await deleted;
-        return result;
-      });
-    },
+    run: (cluster) => deleteBesideWriter(cluster, { delayMs: 40, pauseMs: 0, patienceMs: 1_500 }),
+    withRule: "deleted",
+    withoutRule: "starved",
+  },
+
+  // The same, but the first lock of the deletion expires before its commit arrives.
+  "S2-slow": {
+    run: (cluster) => deleteBesideWriter(cluster, { delayMs: 500, pauseMs: 100, patienceMs: 15_000 }),
     withRule: "deleted",
     withoutRule: "starved",
   },

@@ -5,10 +5,13 @@ import { headKey, lastIdOf, messagePrefix } from "../../../shared/model/stream.t
 import { decodeChunk } from "../../../shared/client/streams/format.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { chance, type Random } from "../world/random.ts";
-import type { Application } from "./application.ts";
+import { type Application, sleep } from "./application.ts";
 
 const STREAM = "room";
 const DELETES = 0.3;
+/** Of the deletions. */
+const ABORTS = 0.3;
+const ABORT_MS_MAX = 200;
 
 export class ErasedStream implements Application {
   readonly keys = [headKey(STREAM)];
@@ -17,7 +20,7 @@ export class ErasedStream implements Application {
   begin(kv: KvClient, _client: number, random: Random): () => Promise<void> {
     return async () => {
       try {
-        await (chance(random, DELETES) ? kv.stream(STREAM).delete() : kv.stream(STREAM).add("message"));
+        await (chance(random, DELETES) ? erase(kv, random) : kv.stream(STREAM).add("message"));
         await this.#check(kv);
       } catch (error) {
         if (!(error instanceof KvError)) throw error;
@@ -41,4 +44,10 @@ export class ErasedStream implements Application {
     if ((await attempt(state.commit())).ok)
       this.violation ??= `S7: the head is ${head?.text() ?? "absent"}, and the chunks end with ${lastIds.join(", ")}`;
   }
+}
+
+function erase(kv: KvClient, random: Random): Promise<void> {
+  const controller = new AbortController();
+  if (chance(random, ABORTS)) void sleep(random() * ABORT_MS_MAX).then(() => controller.abort());
+  return kv.stream(STREAM).delete({ signal: controller.signal });
 }
