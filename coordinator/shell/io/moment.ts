@@ -92,9 +92,9 @@ export function parseRestoreTime(typed: string, now: number): RestoreTime {
   return zone === undefined ? localMoment(wall, shown) : { at: wall - offsetOfZone(zone, wall) };
 }
 
-/** Only the form in which `JSON.stringify` writes a Date, with any offset. @throws UsageError */
+/** Only as `JSON.stringify` writes a Date, or psql a `timestamptz`. @throws UsageError */
 export function parseIsoTime(text: string): number | undefined {
-  return /^\d{4}-\d\d-\d\dT[\d:.]+(?:Z|[+-]\d\d:\d\d)$/.test(text) ? parseRestoreTime(text, 0).at : undefined;
+  return /^\d{4}-\d\d-\d\d[T ][\d:.]+(?:Z|[+-]\d\d(?::\d\d)?)$/.test(text) ? parseRestoreTime(text, 0).at : undefined;
 }
 
 /**

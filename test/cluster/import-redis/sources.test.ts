@@ -238,6 +238,7 @@ describe.skipIf(!HAS_REDIS)("an import from Redis", () => {
       [2, "unexpected word", "from", withLogin(guarded, ":s3cr")],
       [2, "no option", `--url=${withLogin(guarded, ":s3cr")}`],
       [2, "only works with a URL", file, "--skip-unsupported"],
+      [2, "only works with a tab-separated file", guarded.url, "--escapes"],
     ];
     for (const [status, text, ...words] of cases) {
       const printed = await target.run(...words);

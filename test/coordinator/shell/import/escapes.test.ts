@@ -1,0 +1,114 @@
+// `import` of the tables that PostgreSQL, MySQL and jq write.
+import { Readable } from "node:stream";
+import fs from "node:fs";
+import os from "node:os";
+import path from "node:path";
+import fc from "fast-check";
+import { afterAll, describe, expect, test } from "vitest";
+import { LONG } from "../../../support/long.ts";
+import { FakeCluster } from "../fake-cluster.ts";
+import { type Printed, runWords } from "../run-shell.ts";
+
+const folder = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-escapes-"));
+afterAll(() => fs.rmSync(folder, { recursive: true }));
+
+const HEADER = "key\tvalue\n";
+const RUNS = { numRuns: LONG ? 1_000 : 40 };
+
+type Imported = Printed & { readonly values: object; readonly expiries: readonly unknown[] };
+
+async function imported(text: string, ...flags: string[]): Promise<Imported> {
+  const [cluster, file] = [new FakeCluster(), path.join(folder, "table")];
+  cluster.addNode("A", "127.0.0.1:5001");
+  fs.writeFileSync(file, text);
+  const printed = await runWords(["import", file, ...flags], { cluster });
+  const expiries = cluster.received.flatMap((message) => (message.op === "put" ? [message.expiresAt] : []));
+  return { ...printed, values: Object.fromEntries(cluster.values), expiries };
+}
+
+/** For each character that a program escapes, what follows the backslash. */
+const WRITERS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+  COPY: { "\\": "\\", "\b": "b", "\f": "f", "\n": "n", "\r": "r", "\t": "t", "\v": "v" },
+  "@tsv": { "\\": "\\", "\0": "0", "\n": "n", "\r": "r", "\t": "t" },
+  "mysql --batch": { "\\": "\\", "\0": "0", "\n": "n", "\t": "t" },
+  "INTO OUTFILE": { "\\": "\\", "\0": "0", "\n": "\n", "\t": "\t" },
+};
+
+describe.each(Object.entries(WRITERS))("a table from %s", (_name, escapes) => {
+  const unit = fc.constantFrom(...Object.keys(escapes), ...Array.from('\r\b"Nn01 ,.\u2028語😀'), "\\N", "(1 row)");
+  const text = fc.string({ unit, maxLength: 6 });
+  const json = fc.tuple(text, fc.constantFrom("", " ", "\t")).map(([a, indent]) => JSON.stringify({ a }, null, indent));
+  const escaped = (cell: string): string =>
+    cell.replace(/./gs, (char) => (escapes[char] ? `\\${escapes[char]}` : char));
+  const tableOf = (rows: string[][]): string => HEADER + rows.map((row) => `${row.map(escaped).join("\t")}\n`).join("");
+
+  test("comes back unchanged with --escapes", () =>
+    fc.assert(
+      fc.asyncProperty(fc.array(fc.tuple(text.filter(Boolean), fc.oneof(text, json))), async (rows) => {
+        const { errors, values } = await imported(tableOf(rows), "--escapes");
+        expect([errors, values]).toEqual(["", Object.fromEntries(rows)]);
+      }),
+      RUNS,
+    ));
+
+  test("keeps its JSON without the flag, or else the flag is named", () =>
+    fc.assert(
+      fc.asyncProperty(json, async (a) => {
+        const { errors, values } = await imported(tableOf([["a", a]]));
+        if (!errors.includes("--escapes")) expect(values).toEqual({ a });
+        for (const value of Object.values(values)) expect(JSON.parse(String(value))).toHaveProperty("a");
+      }),
+      RUNS,
+    ));
+});
+
+test.each([[[]], [["--json"]], [["--dry-run"]]])("other backslashes get one warning, with %j", async (flags) => {
+  const { status, errors, values } = await imported(`${HEADER}a\t1\nb\tC:\\new\nc\t["\\""]\n`, ...flags);
+  expect([status, values]).toEqual([0, flags[0] === "--dry-run" ? {} : { a: "1", b: "C:\\new", c: '["\\""]' }]);
+  expect(errors).toMatch(/^Warning: .*table:3: .*--escapes.*\n$/);
+});
+
+test("standard input gets the warning, too", async () => {
+  const input = Readable.from([Buffer.from(`${HEADER}a\t\\N\n`)]);
+  expect((await runWords(["import", "-", "--dry-run"], { input })).errors).toMatch(/input:2: .*--escapes/);
+});
+
+test.each([
+  ["key,value\na,{\\n}\n", [], { a: "{\\n}" }],
+  [`${HEADER}a\t1\n(1 row)\n`, [], { a: "1" }],
+  ["key,value\r\na,1\r\nb,2\r\n(2 Zeilen)\r\n\r\n", [], { a: "1", b: "2" }],
+  [`${HEADER}(0 rows)\n`, ["--escapes"], {}],
+  [`${HEADER}(0 rows)\t1\n`, [], { "(0 rows)": "1" }],
+  ['key\tvalue\r\na\t"1"\r\n\r\nb\t\\\\', ["--escapes"], { a: '"1"', b: "\\" }],
+])("%j is imported with %j, without a warning", async (table, flags, expected) => {
+  const { errors, values } = await imported(table, ...flags);
+  expect([errors, values]).toEqual(["", expected]);
+});
+
+test.each([
+  [`${HEADER}a\t1\nb\t["\\\\""]\n`, [], /:3: the value is only valid JSON .*; add --escapes/],
+  [`${HEADER}a\t"5\\\\""\n`, [], /add --escapes/],
+  [`${HEADER}a\tone\nvalue\twith a line feed\n(1 row)\n`, [], /:4: the footer counts 1 row, but the file has 2/],
+  [`${HEADER}a\t1\n(1 row)\n${HEADER}`, [], /:4: a row follows the footer/],
+  [`${HEADER}a\t1\nb\t\\N\n`, ["--escapes"], /:3: the value is null/],
+  [`${HEADER}\\N\t1\n`, ["--escapes"], /:2: .*key/],
+  [`${HEADER}a\tC:\\Users\n`, ["--escapes"], /:2: \\U is not a known escape/],
+  [`${HEADER}a\tcut\\`, ["--escapes"], /:2: \\ is not a known escape/],
+  [`${HEADER}a\t1\t\n`, ["--escapes"], /:2: the row has 3 values, and the header 2/],
+  ["key,value\na,1\n", ["--escapes"], /only works with a tab-separated file/],
+  ['{"a":"1"}', ["--escapes"], /only works with a tab-separated file/],
+  ["key,value,expires_at\na,1,2100-01-01 00:00:00\n", [], /:2: .*with a time zone/],
+])("%j is refused with %j", async (table, flags, error) => {
+  const { status, errors, values } = await imported(table, ...flags);
+  expect([status, errors, values]).toEqual([2, expect.stringMatching(error), {}]);
+});
+
+test.each([
+  ["2100-01-01 00:00:00+00", 4_102_444_800_000],
+  ["2099-12-31 16:00:00.5-08", 4_102_444_800_500],
+  ["2100-01-01 05:30:00.123456+05:30", 4_102_444_800_123],
+  ["infinity", undefined],
+  ["\\N", undefined],
+])("PostgreSQL's time %s is the expiry %s", async (time, expiresAt) => {
+  expect((await imported(`key\tvalue\texpires_at\na\t1\t${time}\n`, "--escapes")).expiries).toEqual([expiresAt]);
+});
