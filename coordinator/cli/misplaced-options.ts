@@ -6,7 +6,8 @@
 // `--join` mean `--connect`.
 //
 // `--host` alone is the exception. A script may pass it to every command as the interface to listen
-// on, so it yields to the cluster of this directory and to HOLDFAST_CONNECT.
+// on, so it yields to the cluster of this directory and to HOLDFAST_CONNECT. Before a write,
+// ignored-host.ts checks that it does not name another cluster.
 
 import type { Command } from "commander";
 import { DEFAULT_PORT, findDefaultSeeds } from "../../shared/client/connection/default-cluster.ts";
@@ -23,7 +24,19 @@ interface Places {
   readonly port?: number;
 }
 
+/** A `--host` that has yielded to the default cluster. */
+export interface IgnoredHost {
+  readonly host: string;
+  /** For `--connect`. */
+  readonly address: string;
+  /** Describes the default cluster. */
+  readonly cluster: string;
+  /** Its addresses in HOLDFAST_CONNECT. */
+  readonly seeds: readonly string[];
+}
+
 export interface MisplacedOptions {
+  readonly ignoredHost?: IgnoredHost;
   /** The addresses that they name. */
   readonly connect?: readonly string[];
   /** The others, without dashes. */
@@ -56,13 +69,15 @@ export function misplacedOptions(program: Command, own: readonly string[]): Misp
   const address = advertisedAddress({ host, port }, undefined);
   const configured = places.every((name) => name === "host") ? configuredCluster() : undefined;
   if (configured === undefined) return { connect: join ?? [address], unused: others, warnings };
-  const ignored = `--host ${host} is ignored in favor of ${configured}; to override that, use --connect ${address}`;
-  return { unused: others, warnings: [...warnings, ignored] };
+  const ignored = `--host ${host} is ignored in favor of ${configured.cluster}; to override that, use --connect ${address}`;
+  return { ignoredHost: { host, address, ...configured }, unused: others, warnings: [...warnings, ignored] };
 }
 
-/** Describes the cluster that commands use by default. Undefined if that is only a guess. */
-function configuredCluster(): string | undefined {
+/** The cluster that commands use by default. Undefined if that is only a guess. */
+function configuredCluster(): Pick<IgnoredHost, "cluster" | "seeds"> | undefined {
   const { files, addresses, isGuess } = findDefaultSeeds();
-  if (files.length > 0) return `the cluster in ${files.join(" and ")}`;
-  return isGuess ? undefined : `the cluster at ${addresses.join(",")} (HOLDFAST_CONNECT)`;
+  if (files.length > 0) return { cluster: `the cluster in ${files.join(" and ")}`, seeds: [] };
+  return isGuess
+    ? undefined
+    : { cluster: `the cluster at ${addresses.join(",")} (HOLDFAST_CONNECT)`, seeds: addresses };
 }
