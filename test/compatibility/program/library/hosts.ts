@@ -30,6 +30,12 @@ export async function useEmbedded(library: Library): Promise<void> {
     const shared = await open("shared-store", { timeoutMs, shared: true });
     return [await shared.put("apple", "1"), await shared.close()];
   });
+  for (const length of [1, 200])
+    await ask(`close during the stream.delete of ${length} chunks`, async () => {
+      const own = await open("store", { timeoutMs });
+      await Promise.all(Array.from({ length }, () => own.stream("chat").add("x".repeat(9_000))));
+      return await Promise.all([outcomeOf(() => own.stream("chat").delete()), own.close()]);
+    });
   writeFileSync("file", "");
   await ask("open of a file", () => open("file"));
   for (const directory of [undefined, null, 7, ""])

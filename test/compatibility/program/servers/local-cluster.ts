@@ -4,10 +4,14 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { ask, eventually, PATIENCE_MS, shapeOf } from "../answers.ts";
 import type { Library } from "../library/tracking.ts";
-import { askRun, freePort, linesOf, run, type Surroundings } from "./processes.ts";
+import { askRun, freePort, linesOf, run, start, type Surroundings } from "./processes.ts";
 import { RedisConnection } from "./resp.ts";
 
 const USUAL_PORT = 7401;
+/** A resolver that knows no name, and asks no server. */
+const NO_NAMES = `require("node:dns").promises.lookup = async (name) => {
+  throw Object.assign(new Error(name), { code: "ENOTFOUND" });
+};`;
 
 export async function useLocalCluster(library: Library): Promise<void> {
   const [port, http, redis] = [freePort(), freePort(), freePort()];
@@ -70,5 +74,12 @@ async function useChoices(port: number, usualHost: string): Promise<void> {
   for (const [flags, place] of choices)
     await ask(`the cluster of ${flags.split(" ")[0] || "no option"}, with ${place}`, () =>
       run("runtime", `get who --raw ${flags}`, places[place]),
+    );
+  writeFileSync("elsewhere/no-names.cjs", NO_NAMES);
+  const withoutNames = { cwd: "elsewhere", env: { ...env, NODE_OPTIONS: "--require ./no-names.cjs" } };
+  for (const [whose, host] of Object.entries({ this: usualHost, another: "staging.invalid" }))
+    await ask(
+      `a write with --host of ${whose} machine`,
+      () => start("runtime", `put x 1 --host ${host}`, withoutNames).ended,
     );
 }

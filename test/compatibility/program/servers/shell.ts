@@ -25,6 +25,7 @@ del p~a | delete p~a | remove p~b p~c all | del apple --if-version 1.99999
 import p.ndjson --dry-run | import p.ndjson | import p.ndjson --if-absent | import missing.ndjson | import value.txt
 import p.ndjson --skip-unsupported | import p.ndjson --from-password-file token
 import p.ndjson --from-tls-ca token --from-tls-cert token --from-tls-key token
+import json.tsv --dry-run | import json.tsv --dry-run --escapes | import path.tsv --dry-run | import psql.tsv --dry-run
 del --prefix p~ --yes | del --prefix "" | retype --list | retype --list --prefix a | retype apple missing
 app add shop | app add shop | app add billing --prefix billing: | app add "${NON_ASCII}"
 token add shop | token add shop reports --read-only | token add missing | token revoke shop 1 | token revoke shop 1
@@ -49,6 +50,9 @@ function commandsOf(table: string): string[] {
 
 export async function useShell({ access }: Cluster): Promise<void> {
   writeFileSync("value.txt", NON_ASCII);
+  writeFileSync("json.tsv", "key\tvalue\na\t{\\n}\n");
+  writeFileSync("path.tsv", "key\tvalue\na\tC:\\new\n");
+  writeFileSync("psql.tsv", "key\tvalue\texpires_at\na\t1\t2100-01-01 00:00:00+00\n(1 row)\n");
   const shell = start("runtime", `shell ${access}`);
   async function outputOf(line: string): Promise<string> {
     useShellCommand(line.split(/\s/));
