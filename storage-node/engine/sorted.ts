@@ -39,6 +39,26 @@ export function pageOf<Item>(
   return sorted.slice(start, Math.min(end, start + limit));
 }
 
+/** The first `limit` items of two pages of a range. Of equal keys, the newer item stays. */
+export function mergedPage<Item>(
+  [older, newer]: readonly [readonly Item[], readonly Item[]],
+  keyOf: (item: Item) => string,
+  { reverse }: KeyRange,
+  limit: number,
+): Item[] {
+  const sign = reverse === true ? -1 : 1;
+  const page: Item[] = [];
+  let inOlder = 0;
+  let inNewer = 0;
+  while (page.length < limit && inOlder < older.length && inNewer < newer.length) {
+    const order = sign * compareKeys(keyOf(older[inOlder] as Item), keyOf(newer[inNewer] as Item));
+    page.push((order < 0 ? older[inOlder] : newer[inNewer]) as Item);
+    if (order <= 0) inOlder++;
+    if (order >= 0) inNewer++;
+  }
+  return page.concat(older.slice(inOlder), newer.slice(inNewer)).slice(0, limit);
+}
+
 /** Merges `added` into `sorted`. Sorts `added` in place. */
 export function insertSorted<Item>(sorted: Item[], added: Item[], compare: (a: Item, b: Item) => number): void {
   added.sort(compare);
