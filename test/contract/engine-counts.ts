@@ -31,7 +31,7 @@ const range = fc.oneof(
   fc.constant(WHOLE),
   fc.record({ from: place.map(keyOf), to: place.map(keyOf) }, { noNullPrototype: true }),
 );
-const steps = fc.array(fc.record({ change, range, time, limit: fc.constantFrom(1, 256) }), { size: "medium" });
+const steps = fc.array(fc.record({ change, range, time, limit: fc.constantFrom(1, 256), withoutDigests: fc.boolean() }), { size: "medium" });
 
 /** Declares the tests. Call it inside a `describe` that provides the context. */
 export function countContract(context: EngineContext): void {
@@ -54,7 +54,7 @@ export function countContract(context: EngineContext): void {
     };
     const property = fc.asyncProperty(steps, async (drawn) => {
       await drop();
-      for (const { change, range, time, limit } of drawn) {
+      for (const { change, range, time, limit, withoutDigests } of drawn) {
         const keys = "places" in change ? change.places.map(keyOf) : [];
         if (change.type === "put") await durably(...keys.map((key) => put(key, { expiresAt: change.expiresAt })));
         if (change.type === "delete") await durably(...keys.map((key) => put(key, { value: null })));
@@ -66,8 +66,9 @@ export function countContract(context: EngineContext): void {
         if (change.type === "checkpoint") void harness.compact();
         if (change.type === "drop") await drop();
         if (change.type === "crash") await harness.crash().then(() => harness.reopen());
-        const parts = pagesOf(harness.engine, { ...range, time }, limit).flat();
-        expect(parts).toEqual(recounted(model, { ...range, time }, parts));
+        const parts = pagesOf(harness.engine, { ...range, time, withoutDigests }, limit).flat();
+        const expected = recounted(model, { ...range, time }, parts);
+        expect(parts).toMatchObject(withoutDigests ? expected.map(({ count }) => ({ count })) : expected);
         expect(walked(harness.engine, range, limit)).toEqual(valuesIn(model, range));
       }
     });
