@@ -8,7 +8,7 @@ import { format, isZero, originOf, RawValue, type WireValue } from "../../model/
 import type { CallOptions } from "../connection/calls.ts";
 import type { SlotMap } from "./slot-map.ts";
 import type { Member, NodeSessions } from "../connection/node-sessions.ts";
-import { lifetimeAt } from "./quorum-read.ts";
+import { lifetimeAt } from "../../model/cluster-time.ts";
 import { type Deadline, remainingMs } from "../deadline.ts";
 
 /** At level `one`, the next node is asked after this time. */
