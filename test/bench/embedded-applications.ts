@@ -16,6 +16,7 @@ import { cpuSeconds, residentMiB } from "./systems/process-figures.ts";
 /** An idle store has finished its checkpoint by then. */
 export const REST_MS = 15_000;
 const START_MS_MAX = 1_000;
+const FIRST_START_FACTOR_MAX = 1.6;
 const IN_MEMORY_MS_MAX = 50;
 /** As many as a test file opens. More would measure code that V8 has optimized. */
 const IN_MEMORY_STORES = 50;
@@ -30,6 +31,8 @@ const FILL = `${OPEN}
   await Promise.all(Array.from({ length: 512 }, async () => { while (next < ${KEYS}) await put(); }));`;
 const REOPEN = `${OPEN} if (entry === null) throw new Error("the store has lost its keys");`;
 const SHARE = opening({ shared: true });
+/** V8 returns the freed pages in the background. */
+const COLLECT_ON_INPUT = `process.stdin.on("data", () => { gc(); setTimeout(() => process.stdout.write("."), 500); });`;
 const IN_MEMORY = `const { open } = await import(process.argv[2]);
   const cycle = async () => await (await open(":memory:")).close();
   await cycle();
@@ -69,12 +72,14 @@ export async function measureStarts(
 ): Promise<Single[]> {
   note(`embedded · opening ${KEYS} keys …`);
   await Promise.all(builds.map((build) => build.prepare()));
-  const singles: Single[] = [];
-  for (const ending of ENDINGS) {
-    const [ours = [], other] = await timesOf(
-      builds.map((build) => () => build.startMs(ending)),
-      rounds,
-    );
+  const starts = builds.flatMap((build) => ENDINGS.map((ending) => () => build.startMs(ending)));
+  const times = await timesOf(starts, rounds);
+  const [first = [], later = []] = times;
+  const singles = [
+    withLimit(ratioOfRounds("embedded: the day's first open, times a later one", first, later), FIRST_START_FACTOR_MAX),
+  ];
+  for (const [place, ending] of ENDINGS.entries()) {
+    const [ours = [], other] = [times[place], times[ENDINGS.length + place]];
     const name = `embedded: open of ${KEYS} keys until the first answer, ${ending}`;
     singles.push(withLimit({ name, value: medianOf(ours), unit: "ms" }, START_MS_MAX));
     if (other) singles.push(ratioOfRounds(`${name}, times the other build`, ours, other));
@@ -169,35 +174,42 @@ export class EmbeddedApplications implements AsyncDisposable {
   }
 
   /** Starts idle processes, after `prepare`. Call `begin` when they have settled. */
-  async leaveIdle(): Promise<{ begin(): void; end(): Single[] }> {
-    const pidOf = async (script: string, store: string): Promise<number> =>
-      (await this.#start(script, store)).child.pid ?? 0;
+  async leaveIdle(): Promise<{ begin(): void; end(): Promise<Single[]> }> {
+    const children: ChildProcess[] = [];
+    const pidOf = async (script: string, store: string): Promise<number> => {
+      const { child } = await this.#start(`${script} ${COLLECT_ON_INPUT}`, store, ["--expose-gc"]);
+      children.push(child);
+      return child.pid ?? 0;
+    };
     const bare = await pidOf("", "none");
     const stores = [
       { name: "empty", pid: await pidOf(OPEN, "empty") },
       { name: `${KEYS} keys`, pid: await pidOf(REOPEN, "closed when idle") },
     ];
     let began = { atMs: 0, seconds: [0] };
-    const figures = ({ name, pid }: (typeof stores)[number], index: number): Single[] => {
+    const cpuOf = ({ name, pid }: (typeof stores)[number], index: number): Single => {
       const percent = (1e5 * (cpuSeconds(pid) - (began.seconds[index] ?? 0))) / (performance.now() - began.atMs);
-      const megabytes = (residentMiB(pid) - residentMiB(bare)) * MB_PER_MIB;
-      const idle = `embedded: idle, ${name}`;
-      return [
-        withLimit({ name: idle, value: percent, unit: "% of a core" }, IDLE_PERCENT_MAX),
-        withLimit({ name: `${idle}, more than an empty Node.js`, value: megabytes, unit: "MB" }, IDLE_MB_MAX),
-      ];
+      return withLimit({ name: `embedded: idle, ${name}`, value: percent, unit: "% of a core" }, IDLE_PERCENT_MAX);
+    };
+    const memoryOf = ({ name, pid }: (typeof stores)[number]): Single => {
+      const value = (residentMiB(pid) - residentMiB(bare)) * MB_PER_MIB;
+      return withLimit({ name: `embedded: idle, ${name}, more than an empty Node.js`, value, unit: "MB" }, IDLE_MB_MAX);
     };
     return {
       begin: () => (began = { atMs: performance.now(), seconds: stores.map(({ pid }) => cpuSeconds(pid)) }),
-      end: () => stores.flatMap(figures),
+      end: async () => {
+        const cpu = stores.map(cpuOf);
+        await Promise.all(children.map(collectGarbageOf));
+        return [...cpu, ...stores.map(memoryOf)];
+      },
     };
   }
 
   /** Resolves when the script has run. The process then lives until its input closes. */
-  async #start(script: string, store: string): Promise<Application> {
+  async #start(script: string, store: string, flags: readonly string[] = []): Promise<Application> {
     const text = `let ms = 0; ${script} process.stdout.write(String(ms)); process.stdin.resume();`;
     const words = ["--input-type=module", "--eval", text, path.join(this.#folder, store), this.#library];
-    const child = spawn(process.execPath, words, { stdio: ["pipe", "pipe", "inherit"] });
+    const child = spawn(process.execPath, [...flags, ...words], { stdio: ["pipe", "pipe", "inherit"] });
     this.#children.push(child);
     return await new Promise((resolve, reject) => {
       child.stdout.once("data", (ms) => resolve({ child, ms: Number(ms) }));
@@ -225,6 +237,11 @@ export class EmbeddedApplications implements AsyncDisposable {
     process.off("exit", this.#remove);
     this.#remove();
   }
+}
+
+async function collectGarbageOf({ stdin, stdout }: ChildProcess): Promise<void> {
+  stdin?.write(".");
+  if (stdout) await once(stdout, "data");
 }
 
 async function kill({ child }: Pick<Application, "child">): Promise<void> {

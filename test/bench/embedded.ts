@@ -24,7 +24,6 @@ const NO_SQLITE = "SQLite has no binary (npm rebuild better-sqlite3, in HOLDFAST
 const TARGETS = [
   { row: "put, 1 in flight", peer: "redis", atLeast: 1.2 },
   { row: "get, 1 in flight", peer: "redis", atLeast: 1 },
-  { row: "put, 1 in flight", peer: "sqlite", atLeast: 0.55 },
   { row: "get, 1 in flight", peer: "sqlite", atLeast: 1.3 },
   { row: "get, 64 in flight", peer: "sqlite", atLeast: 1.3 },
   { row: "jobs added, 1 at once", peer: "postgres", atLeast: 0.75 },
@@ -39,11 +38,11 @@ export async function embedded(systems: Systems, { alone }: Flags, given: Plan):
   needPackages();
   const starts = await measureStarts([applications], plan);
   const idle = await applications.leaveIdle(); // it settles and is measured while the others run
-  const ours = systems.inProcess("embedded", { name: OURS, version: "open(), one copy: on its disk" });
+  const ours = startOpen(systems);
   const load = systems.load();
   const served = (store: Store | undefined): Contestant[] => (store ? [Object.assign(store, { load })] : []);
   const redis = alone ? [] : served(await systems.redis(plan.note, 1));
-  const sqlite = alone ? [] : startSqlite(systems, plan);
+  const sqlite = alone ? [] : startSqlites(systems, plan);
   await prepare([ours, ...redis, ...sqlite], plan);
   idle.begin();
   await sleep(REST_MS); // so the gets read the table, which is slower than the memtable
@@ -53,7 +52,7 @@ export async function embedded(systems: Systems, { alone }: Flags, given: Plan):
   const peers = [...redis, ...sqlite, ...postgres].map(({ name, version }) => [name, version] as const);
   return {
     rows: rows.map((row) => ({ ...row, workload: `embedded: ${row.workload}` })),
-    singles: [...besideTargets(rows), ...starts, ...idle.end()],
+    singles: [...besideTargets(rows, TARGETS), ...starts, ...(await idle.end())],
     versions: { embedded: ours.version, ...Object.fromEntries(peers) },
   };
 }
@@ -63,11 +62,19 @@ export function withShortTurns(plan: Plan): Plan {
   return withShortWarmUp({ ...plan, measureMs: Math.min(plan.measureMs, TURN_MS_MAX) });
 }
 
-function startSqlite(systems: Systems, { note }: Plan): Contestant[] {
+export function startOpen(systems: Systems): Contestant {
+  return systems.inProcess("embedded", { name: OURS, version: "open(), one copy: on its disk" });
+}
+
+/** With its usual settings, and at its best. */
+export function startSqlites(systems: Systems, { note }: Plan): Contestant[] {
   const version = sqliteVersion();
   if (version === undefined) note(NO_SQLITE);
   if (version === undefined) return [];
-  return [systems.inProcess("sqlite", { name: "sqlite", version: `${version}, WAL, synchronous=FULL: on its disk` })];
+  const start = (name: string, settings: string): Contestant =>
+    systems.inProcess("sqlite", { name, version: `${version}, WAL, synchronous=FULL${settings}: on its disk` });
+  const tuned = start("tuned sqlite", ", locking_mode=EXCLUSIVE, mmap_size");
+  return [start("sqlite", ""), { ...tuned, target: { ...tuned.target, tuned: true } }];
 }
 
 function batched(store: Contestant): Contestant {
@@ -120,8 +127,8 @@ async function jobs(stores: readonly Contestant[], plan: Plan): Promise<Row[]> {
 }
 
 /** A missed target fails nothing. */
-function besideTargets(rows: readonly Row[]): Single[] {
-  return TARGETS.flatMap(({ row, peer, atLeast }) => {
+export function besideTargets(rows: readonly Row[], targets: typeof TARGETS): Single[] {
+  return targets.flatMap(({ row, peer, atLeast }) => {
     const value = rows.find(({ workload }) => workload === row)?.ratios[peer]?.throughput;
     if (value === undefined) return [];
     const note = `${value >= atLeast ? "meets" : "BELOW"} the target of ${atLeast}`;

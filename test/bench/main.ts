@@ -37,6 +37,7 @@
 //   --only backlog   BullMQ while a million jobs wait, beside a thousand
 //   --only embedded  `open` beside Redis, SQLite and PostgreSQL; its start, and its idle cost
 //   --only open      that start alone; also with --against
+//   --only everyday  scans, counts, commits and transactions of `open`, beside SQLite
 //   --only shared    `open` with `shared`: a second process, the holder, and a takeover
 //   --only in-memory  a further `open(":memory:")` with its `close`
 //   --only idle      CPU time of an idle `./runtime up`; also with --against
@@ -59,6 +60,7 @@ import { measureClients } from "./client-rounds.ts";
 import { connections } from "./connections.ts";
 import { compareStarts, measureInMemory } from "./embedded-applications.ts";
 import { embedded } from "./embedded.ts";
+import { everyday } from "./everyday/everyday.ts";
 import { failover } from "./failover.ts";
 import { OURS, regressions, type Report, type Single } from "./report/figures.ts";
 import { type Flags, parseFlags, USAGE } from "./flags.ts";
@@ -152,6 +154,7 @@ const ALONE: Readonly<Record<string, Measurement>> = {
   pubsub: async (flags, systems) => await pubsub(systems, planOf(flags)),
   streams: async (flags, systems) => await streams(systems, flags, planOf(flags)),
   embedded: async (flags, systems) => await embedded(systems, flags, planOf(flags)),
+  everyday: async (flags, systems) => await everyday(systems, flags, planOf(flags)),
   open: async (flags) => ({ singles: await compareStarts(flags.against, planOf(flags)) }),
   shared: async (flags, systems) => await sharedStore(systems, flags, planOf(flags)),
   "in-memory": async () => ({ singles: await measureInMemory() }),
@@ -177,6 +180,7 @@ const WHOLE_RUN = [
   "jobs",
   "streams",
   "embedded",
+  "everyday",
   "shared",
   "in-memory",
   "applications",
@@ -209,8 +213,8 @@ function again(measure: Measurement): Measurement {
   };
 }
 
-function planOf({ rounds, seconds }: Flags): Plan {
-  return { rounds, measureMs: seconds * 1_000, note };
+function planOf({ rounds, seconds, quick }: Flags): Plan {
+  return { rounds, measureMs: seconds * 1_000, awaitsCompiler: !quick, note };
 }
 
 /** Compares Holdfast with Redis and etcd. */

@@ -18,6 +18,8 @@ export interface Plan {
   readonly measureMs: number;
   /** Of each contestant, before the rounds of a row. Default: until a new process is warm. */
   readonly warmUpMs?: number;
+  /** A warm-up continues until V8's compiler is quiet. */
+  readonly awaitsCompiler?: boolean;
   /** Prints the progress. */
   readonly note: (line: string) => void;
 }
@@ -35,6 +37,11 @@ const WARM_SHARE = 0.25;
 export const WARM_UP_MS = 3_000;
 /** A warm-up takes at most as long as this many turns, so that a short run stays short. */
 const WARM_UP_TURNS_MAX = 3;
+
+/** V8 is busy for longest with the mixed load on a cluster. */
+const COMPILING_MS_MAX = 25_000;
+/** The compiler is quiet if it adds no more than a few functions in so long a turn. */
+const QUIET = { ms: 1_000, bytes: 8 * 1024 };
 
 /** Grows with every turn, so that distinct keys never repeat within a run. */
 let seed = 0;
@@ -73,17 +80,26 @@ export function withShortWarmUp(plan: Plan): Plan {
 }
 
 /**
- * Warms each contestant up with a turn that is discarded, and then measures the rounds.
+ * Warms each contestant up with turns that are discarded, and then measures the rounds.
  * @param runs Earlier rounds to add to.
  */
 export async function inRounds<Contestant extends { readonly name: string }>(
   contestants: readonly Contestant[],
   turn: (contestant: Contestant, ms: number) => Promise<Turn>,
-  { rounds, measureMs, warmUpMs = Math.min(WARM_UP_MS, WARM_UP_TURNS_MAX * measureMs), note }: Plan,
+  {
+    rounds,
+    measureMs,
+    warmUpMs = Math.min(WARM_UP_MS, WARM_UP_TURNS_MAX * measureMs),
+    awaitsCompiler = false,
+    note,
+  }: Plan,
   runs: Runs = {},
 ): Promise<Runs> {
-  for (const contestant of contestants)
-    for (const [row] of await turn(contestant, warmUpMs)) note(`${row} · warm-up · ${contestant.name}`);
+  for (const contestant of contestants) {
+    const warm = await turn(contestant, warmUpMs);
+    const warmMs = warmUpMs + (awaitsCompiler ? await untilCompiled((ms) => turn(contestant, ms)) : 0);
+    for (const [row] of warm) note(`${row} · warm-up of ${warmMs / 1_000} s · ${contestant.name}`);
+  }
   for (let round = 1; round <= rounds; round++)
     for (const contestant of orderOfRound(contestants, round))
       for (const [row, figures] of await undisturbed(() => turn(contestant, measureMs))) {
@@ -92,6 +108,17 @@ export async function inRounds<Contestant extends { readonly name: string }>(
         note(`${row} · round ${count} · ${contestant.name}: ${result}`);
       }
   return runs;
+}
+
+/** Runs turns until the compiler was quiet in the last third of them. @returns their time */
+async function untilCompiled(turn: (ms: number) => Promise<Turn>): Promise<number> {
+  let [totalMs, quietMs] = [0, 0];
+  do {
+    const isQuiet = (await turn(QUIET.ms)).every(([, { compiledBytes = 0 }]) => compiledBytes <= QUIET.bytes);
+    totalMs += QUIET.ms;
+    quietMs = isQuiet ? quietMs + QUIET.ms : 0;
+  } while (3 * quietMs < totalMs && totalMs < COMPILING_MS_MAX);
+  return totalMs;
 }
 
 export function rowsOf(runs: Runs): Row[] {
@@ -114,6 +141,9 @@ export async function takeTurns(workload: Workload, { load, stores }: Contestant
   const turn = async (store: Store, ms: number): Promise<Turn> => [
     [name, await measureTurn(load, store, workload, ms)],
   ];
+  // Only the load process reports on its compiler, and here those of the servers take longer.
+  if (plan.awaitsCompiler === true && workload.work.startsWith("mixed"))
+    for (const store of stores) if (store.target.store === "holdfast") await turn(store, COMPILING_MS_MAX);
   const runs = await inRounds(stores, turn, withShortWarmUp(plan));
   return rowOf(name, runs[name] ?? {});
 }

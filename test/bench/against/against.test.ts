@@ -116,6 +116,17 @@ test("a row is prepared and warmed up on both builds, which then alternate", asy
   expect(runs).toEqual({ put: { a: measured, b: measured } });
 });
 
+test("a warm-up continues until the compiler is quiet, for at most 25 s", async () => {
+  const turnsFor = async (busyTurns: number): Promise<number> => {
+    let turns = 0;
+    const turn = async () => [["put", { ...run(1, 0, 0), compiledBytes: ++turns <= busyTurns ? 1e6 : 0 }]] as const;
+    const plan = { rounds: 0, measureMs: 1, awaitsCompiler: true, note: () => {} };
+    await measureTrial({ name: "put", turn }, [{ store: { name: "a" } } as Side], plan, {});
+    return turns - 1;
+  };
+  expect([await turnsFor(0), await turnsFor(7), await turnsFor(Infinity)]).toEqual([1, 9, 25]);
+});
+
 test("--quick selects puts, gets and jobs, and the default adds REST, streams and `open`", () => {
   const names = (only: string, quick = false): string[] => trialsFor({ only, quick }).map(({ name }) => name);
   const kinds = (quick: boolean): unknown[] => [...new Set(names("", quick).map((name) => /\w+/.exec(name)?.[0]))];

@@ -1,6 +1,8 @@
 // The load process: runs workloads against one store at a time and measures them. It is a process
 // of its own so that its CPU time can be measured separately. Its parent sends orders over the channel of
 // `fork`, and it exits when the parent does.
+import { getHeapSpaceStatistics } from "node:v8";
+import { measureCall } from "../everyday/calls.ts";
 import type { Caller } from "./caller.ts";
 import { ClosedLoop, type LoadRun } from "./closed-loop.ts";
 import { openDriver, type Target } from "../systems/driver.ts";
@@ -24,18 +26,30 @@ process.on("SIGINT", () => undefined);
 
 async function carryOut(order: ToLoad): Promise<void> {
   try {
-    if (order.type === "jobs")
-      return notify({ type: "measured", ...(await measureJobs(order, (type) => notify({ type }))) });
-    if (order.type === "messages")
-      return notify({ type: "measured", ...(await measureMessages(order, (type) => notify({ type }))) });
-    if (order.type === "stream")
-      return notify({ type: "measured", ...(await measureStream(order, (type) => notify({ type }))) });
-    if (order.type === "fill") await fill(order.target, order.keys, order.valueBytes);
-    else return notify({ type: "measured", ...(await measure(order)) });
-    notify({ type: "filled" });
+    if (order.type === "fill") {
+      await fill(order.target, order.keys, order.valueBytes);
+      return notify({ type: "filled" });
+    }
+    const before = codeBytes();
+    const measured = await measureAny(order, (type) => notify({ type }));
+    notify({ type: "measured", ...measured, compiledBytes: Math.abs(codeBytes() - before) });
   } catch (error) {
     notify({ type: "failed", message: error instanceof Error ? error.message : String(error) });
   }
+}
+
+function measureAny(
+  order: Exclude<ToLoad, { type: "fill" }>,
+  mark: (type: "measuring" | "measuredUntil") => void,
+): Promise<Measured> {
+  if (order.type === "jobs") return measureJobs(order, mark);
+  if (order.type === "messages") return measureMessages(order, mark);
+  if (order.type === "stream") return measureStream(order, mark);
+  return order.type === "everyday" ? measureCall(order, mark) : measure(order);
+}
+
+function codeBytes(): number {
+  return getHeapSpaceStatistics().find((space) => space.space_name === "code_space")?.space_used_size ?? 0;
 }
 
 function notify(message: FromLoad): void {

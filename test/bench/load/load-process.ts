@@ -13,6 +13,7 @@ export type ToLoad =
   | ({ readonly type: "jobs" } & JobOrder)
   | ({ readonly type: "messages" } & MessageOrder)
   | ({ readonly type: "stream" } & StreamOrder)
+  | ({ readonly type: "everyday" } & EverydayOrder)
   | { readonly type: "fill"; readonly target: Target; readonly keys: number; readonly valueBytes: number }
   | {
       readonly type: "measure";
@@ -68,6 +69,13 @@ export interface StreamOrder {
   readonly ms?: number;
 }
 
+export interface EverydayOrder {
+  readonly target: Target;
+  /** One of `CALLS`. */
+  readonly call: string;
+  readonly ms: number;
+}
+
 export type FromLoad =
   | { readonly type: "filled" | "measuring" | "measuredUntil" }
   | ({ readonly type: "measured" } & Measured)
@@ -84,6 +92,8 @@ export interface Measured {
   readonly errors: Readonly<Record<string, number>>;
   /** Operations of each connection. Absent in an open loop. */
   readonly byConnection?: readonly number[];
+  /** By how much the machine code of the load process has changed in size. */
+  readonly compiledBytes?: number;
   /** The transactions of a `share` on Holdfast. */
   readonly commits?: { readonly all: number; readonly refused: number };
 }
@@ -152,6 +162,10 @@ export class LoadProcess {
 
   async measureStream(order: StreamOrder, store: Pick<Store, "roles">): Promise<RunFigures> {
     return await this.#measure({ type: "stream", ...order }, store);
+  }
+
+  async measureCall(order: EverydayOrder, store: Pick<Store, "roles">): Promise<RunFigures> {
+    return await this.#measure({ type: "everyday", ...order }, store);
   }
 
   /** @param store Is asked twice, because PostgreSQL starts a process for each connection. */

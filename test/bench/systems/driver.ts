@@ -24,6 +24,8 @@ export interface Target {
   readonly batched?: boolean;
   /** The most operations in one batch of etcd. */
   readonly batchSize?: number;
+  /** SQLite runs with the settings that make it fastest. */
+  readonly tuned?: true;
   /** Several processes open this embedded store. */
   readonly shared?: true;
   /** Of an application of Holdfast. */
@@ -39,7 +41,7 @@ export async function openDriver(target: Target, workload: Workload): Promise<Dr
     return workload.reconnects ? openReconnectingRest(address) : await openRest(address, workload.inFlight);
   if (store === "redis") return await openRedis(address, workload.inFlight, batched);
   if (store === "etcd") return openEtcd(address, batched, target.batchSize);
-  if (store === "sqlite") return openSqlite(address, batched);
+  if (store === "sqlite") return openSqlite(target);
   const { connections = 1, timeoutMs = TIMEOUT_MS, level } = workload;
   const clients = await Promise.all(
     Array.from({ length: connections }, () => openClient(target, { timeoutMs, consistency: level })),

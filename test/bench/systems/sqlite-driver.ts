@@ -8,18 +8,32 @@ import { load } from "../../clients/packages.ts";
 import { type Driver, peerCaller } from "../load/caller.ts";
 import { inBatches } from "../load/turn-batches.ts";
 
-type Pair = readonly [key: string, value: string];
+export type Pair = readonly [key: string, value: string];
+
+/** See `Target`. */
+interface SqliteTarget {
+  readonly address: string;
+  readonly batched?: boolean;
+  readonly tuned?: true;
+}
 
 /** What we use of better-sqlite3. */
-interface Database {
+export interface Database {
   exec(sql: string): void;
-  prepare(sql: string): { run(...values: string[]): unknown; pluck(): { get(...values: string[]): unknown } };
-  transaction(work: (pairs: readonly Pair[]) => unknown[]): (pairs: readonly Pair[]) => unknown[];
+  prepare(sql: string): {
+    run(...values: string[]): unknown;
+    pluck(): { get(...values: unknown[]): unknown; all(...values: unknown[]): string[] };
+  };
+  transaction<Work>(work: Work): Work;
   close(): void;
 }
 
 const SETUP = `PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL;
   CREATE TABLE IF NOT EXISTS kv (key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID`;
+/** At its best, it locks the file for one process and maps it, as `open` does. */
+const TUNING = "PRAGMA locking_mode = EXCLUSIVE; PRAGMA mmap_size = 268435456";
+export const SELECT = "SELECT value FROM kv WHERE key = ?";
+export const UPSERT = "INSERT INTO kv VALUES (?, ?) ON CONFLICT DO UPDATE SET value = excluded.value";
 /** Synchronous calls would starve the timer that ends a turn. */
 const CALLS_PER_TURN = 256;
 
@@ -50,14 +64,22 @@ function changed(value: string): string {
 /** One connection for each file, so that its page cache stays warm between turns. */
 const databases = new Map<string, Database>();
 
-export function openSqlite(file: string, batched: boolean): Driver {
-  const database = databases.get(file) ?? openDatabase(file);
+export function databaseOf({ address: file, tuned }: SqliteTarget): Database {
+  const known = databases.get(file);
+  if (known) return known;
+  const database = openDatabase(file);
   databases.set(file, database);
+  if (tuned) database.exec(TUNING);
   database.exec(SETUP);
-  const select = database.prepare("SELECT value FROM kv WHERE key = ?").pluck();
-  const upsert = database.prepare("INSERT INTO kv VALUES (?, ?) ON CONFLICT DO UPDATE SET value = excluded.value");
+  return database;
+}
+
+export function openSqlite(target: SqliteTarget): Driver {
+  const database = databaseOf(target);
+  const select = database.prepare(SELECT).pluck();
+  const upsert = database.prepare(UPSERT);
   const put = ([key, value]: Pair): unknown => upsert.run(key, changed(value));
-  const commit = database.transaction((pairs) => pairs.map(put));
+  const commit = database.transaction((pairs: readonly Pair[]) => pairs.map(put));
   const putTogether = inBatches(async (pairs: readonly Pair[]) => commit(pairs));
   let calls = 0;
   let turn: Promise<unknown> | undefined;
@@ -67,7 +89,7 @@ export function openSqlite(file: string, batched: boolean): Driver {
   };
   const caller = peerCaller({
     get: (key) => answer(select.get(key)),
-    put: (key, value) => (batched ? putTogether([key, value]) : answer(put([key, value]))),
+    put: (key, value) => (target.batched === true ? putTogether([key, value]) : answer(put([key, value]))),
   });
   return { caller: () => caller, close: async () => {} };
 }
