@@ -20,6 +20,14 @@ export function isCheckpointOverdue(engine: NodeServer["engine"]): boolean {
   return engine.logFiles >= 2 * LOG_FILES_MAX;
 }
 
+/**
+ * A checkpoint waits for the daily check, and a program that calls `process.exit` may never finish
+ * that. So if a run has missed its checkpoint, the next start waits for the check.
+ */
+export function mayDeferCheck(logFiles: number): boolean {
+  return logFiles < LOG_FILES_MAX;
+}
+
 /** @returns the timer, which the caller has to clear */
 export function keepLogShort(engine: NodeServer["engine"], failed: (error: unknown) => void): NodeJS.Timeout {
   let isRunning = false;

@@ -1,8 +1,10 @@
-// Reads registers without LMDB, where the table is damaged. Every answer is right or an error.
+// Reads registers without LMDB, where the table is damaged or not checked yet. Every answer is
+// right or an error.
 //
 // A record that passes its checksum is right, unless its whole slot is in doubt. An absent key and
 // a listing are only right if the slot has lost no keys, which its check has decided (check.ts).
 
+import { isJournal } from "../../../shared/model/journal.ts";
 import type { Body } from "../codec.ts";
 import type { KeyRange } from "../engine.ts";
 import { damagedError, freezes } from "./damage.ts";
@@ -31,6 +33,8 @@ export class DamagedReads {
 
   /** @throws KvError DAMAGED */
   find(slot: number, key: string): FoundRecord | undefined {
+    // A new leader reads the journal of every slot, and must not wait for the whole check.
+    if (!isJournal(key)) this.#scrub.beforeRead(slot);
     if (this.#has(slot, "slot")) throw damagedError(slot, key);
     const from = tableKeyOf(slot, key);
     let isUnsure = this.#has(slot, "keys");
@@ -44,6 +48,7 @@ export class DamagedReads {
 
   /** @throws KvError DAMAGED */
   *list(slot: number, { from, to, reverse }: KeyRange): Generator<FoundRecord, void> {
+    this.#scrub.beforeRead(slot);
     if (this.#has(slot, "slot") || this.#has(slot, "keys")) throw damagedError(slot, undefined);
     const range = { from: tableKeyOf(slot, from), to: to === undefined ? slotKey(slot + 1) : tableKeyOf(slot, to) };
     for (const found of this.#snapshot().walk("registers", { ...range, reverse })) {
@@ -51,6 +56,16 @@ export class DamagedReads {
         if (this.#mayHideKeys(slot)) throw damagedError(slot, undefined);
       } else if (!found.isStray) yield this.#record(slot, found);
     }
+  }
+
+  /** See `Table.indexPage`. @throws Error if the index is damaged */
+  indexPage(from: Buffer, to: Buffer, limit: number): Buffer[] {
+    const places: Buffer[] = [];
+    for (const found of this.#snapshot().walk("going", { from, to })) {
+      if (isHole(found)) throw new Error(found.fault);
+      if (places.push(found.key) === limit) break;
+    }
+    return places;
   }
 
   #has(slot: number, kind: "keys" | "slot"): boolean {

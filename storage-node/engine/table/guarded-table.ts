@@ -36,9 +36,10 @@ import {
 import { reachedRuns } from "./free-list.ts";
 import { reachableBytes } from "./map.ts";
 import { isHole, TableFile } from "./pages.ts";
+import { RemovableIndex, type RemovableKey } from "./removable-index.ts";
 import { Scrub } from "./scrub.ts";
 import { Snapshot } from "./snapshot.ts";
-import { type RemovableKey, Table, TABLE_PAGE_MAX, type TableCommit, type TableSizes } from "./table.ts";
+import { Table, TABLE_PAGE_MAX, type TableCommit, type TableSizes } from "./table.ts";
 
 /** What the table has beside its registers. */
 export interface StoredState {
@@ -74,6 +75,9 @@ export class GuardedTable {
   logged: Pick<TableMeta, "applied" | "batch"> = { applied: 0, batch: 0 };
   readonly #file: TableFile;
   readonly #reads: DamagedReads;
+  readonly #index = new RemovableIndex((start, end, limit) =>
+    (this.#lmdb && !this.isFrozen ? this.#lmdb : this.#reads).indexPage(start, end, limit),
+  );
   /** Undefined before `connect`. It stays so if the table is frozen by then. */
   #lmdb: Table | undefined;
   #snapshot: Snapshot | undefined;
@@ -216,12 +220,13 @@ export class GuardedTable {
     return found;
   }
 
-  // The index. A frozen table lists no expired keys, and finds its tombstones without the index.
+  // The index. If damage has frozen the table, it lists no expired keys, and finds its tombstones
+  // without the index.
 
   /** Keys with a tombstone. It may pause between two of them. */
   *tombstones(slot: number): Iterable<string> {
     for (let after: Buffer | undefined; ;) {
-      const page = this.#withIndex((lmdb) => lmdb.tombstones(slot, after));
+      const page = this.#withIndex((index) => index.tombstones(slot, after));
       const keys = page ?? this.keys(slot, after);
       for (const [key, removableFrom] of keys) if (removableFrom === AT_ANY_TIME) yield key.toString("utf8", 2);
       if (keys.length < TABLE_PAGE_MAX) return;
@@ -229,10 +234,10 @@ export class GuardedTable {
     }
   }
 
-  /** See `Table.expired`. */
+  /** See `RemovableIndex.expired`. */
   *expired(slot: number, time: number, first?: Buffer): Iterable<RemovableKey> {
     for (let from = first; ;) {
-      const page = this.#withIndex((lmdb) => lmdb.expired(slot, time, from)) ?? [];
+      const page = this.#withIndex((index) => index.expired(slot, time, from)) ?? [];
       yield* page.slice(0, TABLE_PAGE_MAX - 1);
       from = page[TABLE_PAGE_MAX - 1]?.place;
       if (!from) return;
@@ -240,12 +245,12 @@ export class GuardedTable {
   }
 
   hasRemovable(slot: number): boolean {
-    return this.#withIndex((lmdb) => lmdb.hasRemovable(slot)) ?? true;
+    return this.#withIndex((index) => index.hasRemovable(slot)) ?? true;
   }
 
   /** A frozen table has to be asked again. */
   nextExpiry(slot: number, time: number): number {
-    return this.#withIndex((lmdb) => lmdb.nextExpiry(slot, time)) ?? 0;
+    return this.#withIndex((index) => index.nextExpiry(slot, time)) ?? 0;
   }
 
   #lmdbFor(slot: number): Table | undefined {
@@ -264,10 +269,11 @@ export class GuardedTable {
     }
   }
 
-  #withIndex<Found>(read: (lmdb: Table) => Found): Found | undefined {
+  #withIndex<Found>(read: (index: RemovableIndex) => Found): Found | undefined {
     try {
-      return this.isFrozen || !this.#lmdb ? undefined : read(this.#lmdb);
+      return this.scrub.hasMetDamage || !this.#lmdb ? undefined : read(this.#index);
     } catch (error) {
+      if (this.isFrozen && systemCode(error) !== undefined) return undefined; // too many open files
       this.#freeze(`the expiry index cannot be read (${(error as Error).message})`);
       return undefined;
     }
@@ -369,6 +375,7 @@ export class GuardedTable {
    * @returns false if the table is frozen
    */
   async commit(commit: TableCommit): Promise<boolean> {
+    if (this.isFrozen) await this.scrub.dailyCheck();
     const lmdb = this.#lmdb;
     if (this.isFrozen || !lmdb) return false;
     this.isCommitting = true;
@@ -383,6 +390,7 @@ export class GuardedTable {
       this.#snapshot = this.#runs = undefined;
     }
     lmdb.refresh();
+    this.#index.changed();
     for (const [slot] of commit.summaries ?? []) this.scrub.written(slot, this.logged.batch);
     if (!commit.meta) return true;
     this.scrub.forget((damage) => this.#isReplaced(damage));
