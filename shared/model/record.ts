@@ -227,6 +227,8 @@ export function nextKey(key: string): string {
 
 /** The exclusive upper bound of all keys with a prefix. Undefined if there is none. */
 export function endOfPrefix(prefix: string): string | undefined {
+  const unit = prefix.charCodeAt(prefix.length - 1);
+  if (unit < SURROGATE_FIRST - 1) return prefix.slice(0, -1) + String.fromCharCode(unit + 1);
   const points = Array.from(prefix, (character) => character.codePointAt(0) as number);
   while (points.at(-1) === LAST_CODE_POINT) points.pop();
   const last = points.pop();
