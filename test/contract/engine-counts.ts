@@ -31,7 +31,10 @@ const range = fc.oneof(
   fc.constant(WHOLE),
   fc.record({ from: place.map(keyOf), to: place.map(keyOf) }, { noNullPrototype: true }),
 );
-const steps = fc.array(fc.record({ change, range, time, limit: fc.constantFrom(1, 256), withoutDigests: fc.boolean() }), { size: "medium" });
+const steps = fc.array(
+  fc.record({ change, range, time, limit: fc.constantFrom(1, 256), withoutDigests: fc.boolean() }),
+  { size: "medium" },
+);
 
 /** Declares the tests. Call it inside a `describe` that provides the context. */
 export function countContract(context: EngineContext): void {

@@ -19,14 +19,18 @@ interface Reader {
 }
 
 /**
- * Reads up to the first key that is invalid or needs a request, and hands the rest back to `client`.
+ * Reads up to the first key that is invalid or needs a request, and hands the rest to `client`.
  * @returns undefined if it has read none
  */
 export function getManyLocally(
   client: Reader,
   keys: readonly string[],
   options: OperationOptions,
-  { runner, prefix, level }: { readonly runner: OperationRunner; readonly prefix: string; readonly level: Level | undefined },
+  {
+    runner,
+    prefix,
+    level,
+  }: { readonly runner: OperationRunner; readonly prefix: string; readonly level: Level | undefined },
 ): Promise<Results> | undefined {
   const local = runner.localReads;
   if (!local || !Array.isArray(keys) || keys.length > KEYS_MAX) return undefined;

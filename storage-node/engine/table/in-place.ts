@@ -12,7 +12,7 @@ import { CRC_BYTES } from "./format.ts";
 /** Small copies share a buffer of this size, which is garbage once they all are. */
 const SLAB_BYTES = 16 * 1024;
 /**
- * The little-endian word whose CRC-32 is 0. A CRC is linear, so any bytes that are followed by their
+ * The little-endian word whose CRC-32 is 0. A CRC is linear, so bytes that are followed by their
  * CRC xor this word have the CRC 0, as no bytes do.
  */
 const CRC_RESET = 0x6d_d9_0a_9d;

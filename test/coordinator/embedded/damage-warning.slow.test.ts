@@ -22,6 +22,12 @@ test("a store warns of damage that it repairs, and of damage that it opens with"
   warn.mockClear();
   flipBitIn(node, "second value");
   fs.rmSync(path.join(node, "table", "scrub"));
-  expect(await textOf(await opened(), "a")).toBe("first value");
-  expect(warn.mock.calls).toEqual([[expect.stringContaining('is damaged: the key "b" fails its checksum')]]);
+  for (const start of ["that finds it", "that knows it"]) {
+    const again = await opened();
+    expect(await textOf(again, "a")).toBe("first value");
+    await again.close();
+    expect(warn.mock.calls.splice(0), start).toEqual([
+      [expect.stringContaining('is damaged: the key "b" fails its checksum')],
+    ]);
+  }
 });

@@ -140,6 +140,16 @@ async function openScrubbed(directory: string, inBackground: boolean): Promise<D
   return harness;
 }
 
+/** No answer may be wrong before the daily check has come to its slot. */
+async function openWithDailyCheck(directory: string, registers: readonly Register[]): Promise<DiskHarness> {
+  const harness = await DiskHarness.open({ directory, limits: LIMITS, mayDeferCheck: () => true });
+  harnesses.push(harness);
+  readAll(harness.engine, registers);
+  await harness.engine.dailyCheck();
+  await until("the scrub", () => harness.engine.scrubbedSlots === SLOTS);
+  return harness;
+}
+
 /** The registers that cannot be read, and the slots in which the scrub has found lost keys. */
 interface Known {
   readonly failed: readonly Register[];
@@ -179,16 +189,18 @@ async function salvage(directory: string, all: readonly Register[], { failed, fo
 
 /** @returns the outcome */
 async function tryDamage({ history, hasLog }: Original, directory: string, random: () => number): Promise<string> {
+  const registers = [...history.registers()];
   let harness: DiskHarness;
   try {
     // Counting the log's writes reads the table, and that is before the scrub.
-    harness = await openScrubbed(directory, !hasLog && random() < 0.5);
+    const inBackground = !hasLog && random() < 0.5;
+    const isDeferred = !inBackground && random() < 0.5;
+    harness = await (isDeferred ? openWithDailyCheck(directory, registers) : openScrubbed(directory, inBackground));
   } catch (error) {
     if (error instanceof DataDirectoryError) return "refused";
     throw error;
   }
   const { engine } = harness;
-  const registers = [...history.registers()];
   const { failed, failedListings } = readAll(engine, registers);
   const isFound = engine.damage !== undefined;
   if (!isFound) expect({ failed, failedListings }).toEqual({ failed: [], failedListings: 0 });

@@ -2,7 +2,7 @@
 // is in random-damage.slow.test.ts.
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { afterEach, expect, test } from "vitest";
+import { afterEach, expect, onTestFinished, test, vi } from "vitest";
 import { SLOTS } from "../../../../shared/limits.ts";
 import type { EngineLimits } from "../../../../storage-node/engine/engine.ts";
 import { value, write } from "../../../contract/engine.ts";
@@ -14,6 +14,7 @@ import { LONG } from "../../../support/long.ts";
 import { until } from "../../../support/polling.ts";
 import { seededRandom } from "../../../support/random.ts";
 import { SEED } from "../../../support/seed.ts";
+import { Table } from "../../../../storage-node/engine/table/table.ts";
 
 const DAY_MS = 86_400_000;
 const PASSES = Number(process.env["PASSES"] ?? (LONG ? 20 : 2));
@@ -51,6 +52,45 @@ test("a start checks a small table, unless a scrub has finished within a day", a
   letPass(1.1);
   await harness.reopen();
   expect(harness.engine.damage).toMatchObject({ slots: [4_000], text: 'the key "b" fails its checksum' });
+});
+
+test("during the daily check, keys are read, expire and are purged without LMDB, also after a takeover", async () => {
+  await scrubbed();
+  await harness.reopen();
+  const records = [write("brief", { ...value(3), expiresAt: 5 }, 100), write("gone", value(4, null), 100)];
+  await harness.settled(harness.engine.append(records));
+  await harness.compact();
+  await harness.close();
+  letPass(1.1);
+  const { directory } = harness;
+  const reads = (["body", "page", "keys", "indexPage"] as const).map((name) => vi.spyOn(Table.prototype, name));
+  onTestFinished(() => void vi.restoreAllMocks());
+  for (const isTakeover of [false, true]) {
+    harness = await DiskHarness.open({ directory, mayDeferCheck: () => true, isTakeover });
+    expect(harness.engine.list(100, undefined, 9).map(({ key }) => key)).toEqual(["a", "brief", "gone"]);
+    expect(harness.engine.expired(100, 9, 9).map(({ key }) => key)).toEqual(["brief"]);
+    for (const read of reads) expect(read).not.toHaveBeenCalled();
+    await harness.crash();
+  }
+  await harness.reopen();
+  await harness.settled(harness.engine.append([{ type: "purge", slot: 100, upTo: [1, 4] }]));
+  await harness.purged();
+  await harness.compact();
+  expect(harness.engine.read(100, "gone")).toBeUndefined();
+  expect(reads[0]).toHaveBeenCalled();
+});
+
+test("a key whose name is damaged does not look absent while the daily check is on its way", async () => {
+  await scrubbed();
+  await harness.reopen();
+  await harness.settled(harness.engine.append([write("the only key", value(3), 3_000)]));
+  await harness.compact();
+  await harness.close();
+  letPass(1.1);
+  flipBitIn(harness.directory, "the only key");
+  harness = await DiskHarness.open({ directory: harness.directory, mayDeferCheck: () => true });
+  expect(harness.engine.damage).toBeUndefined();
+  expect(() => harness.engine.read(3_000, "the only key")).toThrow(expect.objectContaining({ code: "DAMAGED" }));
 });
 
 test("the background scrub resumes after a restart, and covers everything within a week", async () => {

@@ -5,7 +5,8 @@ import { join } from "node:path";
 import { setImmediate as nextIteration } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { RecordWriter, valueSize, writeBody } from "../../../../storage-node/engine/codec.ts";
-import type { TableChange } from "../../../../storage-node/engine/table/table.ts";
+import { ENGINE_LIMITS } from "../../../../storage-node/engine/engine.ts";
+import { Table, type TableChange } from "../../../../storage-node/engine/table/table.ts";
 import { writeTableKey, writeTableValue, NEVER } from "../../../../storage-node/engine/table/format.ts";
 import { value } from "../../../contract/engine.ts";
 import { openTable, removeDirectory, temporaryDirectory } from "../../../support/engine/harness.ts";
@@ -44,6 +45,26 @@ test("a walk reads values of any size in place, and a bound may be longer than a
   );
   expect(found).toEqual(sizes.map((size, key) => [`key 00000${key}`, size]));
   expect([table.get(7, long), table.page(7, { from: long }, 10)]).toEqual([undefined, []]);
+  await table.close();
+  await removeDirectory(directory);
+});
+
+test("a page has values of any size, and no record that fails its checksum", async () => {
+  const directory = await temporaryDirectory();
+  const texts = [0, 10, 9_000, 9_000, 4 * 1024 * 1024, 3].map((size) => "v".repeat(size));
+  const table = Table.open(directory, ENGINE_LIMITS);
+  await table.commit({ changes: texts.map((text, key) => change(key, text)) });
+  const valuesAfter = async (changed: TableChange): Promise<unknown[]> => {
+    await table.commit({ changes: [changed] });
+    table.refresh();
+    return table.page(7, { from: "" }, 10).map(({ record }) => record.value);
+  };
+  for (const [key, text] of texts.entries()) {
+    const damaged = change(key, text);
+    damaged.value![8]! ^= 1;
+    await expect(valuesAfter(damaged)).rejects.toThrow("fails its checksum");
+    expect(await valuesAfter(change(key, text))).toEqual(texts);
+  }
   await table.close();
   await removeDirectory(directory);
 });

@@ -1,0 +1,72 @@
+// The daily check of the table runs after `open` has resolved, also in a program that ends at once.
+import fs from "node:fs";
+import path from "node:path";
+import { afterEach, expect, test, vi } from "vitest";
+import { open } from "../../../coordinator/embedded/embedded.ts";
+import { compactDirectory } from "../../../storage-node/engine/directory/offline.ts";
+import { DiskEngine } from "../../../storage-node/engine/disk-engine.ts";
+import { TableCheck } from "../../../storage-node/engine/table/check.ts";
+import { textOf } from "../../coordinator/embedded/folders.ts";
+import { longTest } from "../../support/long.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
+import { runApplication } from "./applications.ts";
+
+useOwnFolders();
+afterEach(() => void vi.restoreAllMocks());
+
+const node = (): string => path.join(folder, "data", "up", "A");
+const scrubFile = (): string => path.join(node(), "table", "scrub");
+const makeCheckDue = (): void => fs.rmSync(scrubFile());
+const hasChecked = (): boolean => "finishedAt" in JSON.parse(fs.readFileSync(scrubFile(), "utf8"));
+const logFiles = (): number => fs.readdirSync(node()).filter((name) => name.startsWith("log-")).length;
+
+const opened = (): ReturnType<typeof open> => open(path.join(folder, "data"), PATIENT);
+const runBriefly = (ending: string): Promise<string> => runApplication(`await (await open()).put("b", ""); ${ending}`);
+
+async function fillTable(): Promise<void> {
+  const kv = await opened();
+  await kv.put("a", "value");
+  await kv.close();
+  await compactDirectory(node(), { salvage: false, progress: () => {} });
+  makeCheckDue();
+}
+
+test("open, reads and writes do not wait for the check, but close does", async () => {
+  await fillTable();
+  let isHeld = true;
+  vi.spyOn(TableCheck.prototype, "slot").mockImplementationOnce(function* () {
+    for (;;) {
+      if (!isHeld) return [];
+      yield;
+    }
+  });
+  const kv = await opened();
+  await kv.put("b", "new");
+  expect([await textOf(kv, "a"), await textOf(kv, "b")]).toEqual(["value", "new"]);
+  isHeld = false;
+  await kv.close();
+  expect(hasChecked()).toBe(true);
+});
+
+test("a program that ends without close finishes the check, and the checkpoint that is due", async () => {
+  await fillTable();
+  const starts = vi.spyOn(DiskEngine.prototype, "dailyCheck");
+  for (let files = 0; files < 7;) {
+    await using _ = await opened();
+    files = (starts.mock.contexts.at(-1) as DiskEngine).logFiles;
+  }
+  makeCheckDue();
+  await runBriefly("");
+  expect([hasChecked(), logFiles() < 4]).toEqual([true, true]);
+});
+
+longTest("if programs exit before the check has ended, a start waits for it before the log is long", async () => {
+  await fillTable();
+  for (;;) {
+    await runBriefly("process.exit();");
+    if (hasChecked()) break;
+    expect(logFiles()).toBeLessThan(12);
+    makeCheckDue();
+  }
+});
