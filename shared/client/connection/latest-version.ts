@@ -2,14 +2,16 @@
 // next leader can tell the values from before the first attempt from those after it (C8).
 //
 // A client's own answers say nothing about the writes of others. So a session that writes pings its
-// leader twice a second, and the first write after a longer silence waits for that ping. An idle
-// session sends nothing.
+// leader twice a second, and the first write after a longer silence waits for that ping, if its
+// timeout leaves the time. An idle session sends nothing.
 import { parsePair, ZERO } from "../../model/record.ts";
 import { monotonicMs } from "../../process/clock.ts";
 
 /** Writes that ended this long before a call never make its outcome unknown. */
 const AGE_MS_MAX = 1_000;
 const PING_AFTER_MS = AGE_MS_MAX / 2;
+/** One for the ping, and two that remain for the write, which also waits for the replicas' disks. */
+const ROUND_TRIPS_MIN = 3;
 
 /** Resolves with the leader's latest version. Another coordinator does not name it. */
 type Ping = () => Promise<string | undefined>;
@@ -21,6 +23,8 @@ export class LatestVersion {
   #epochText = "0.";
   /** When the leader was last asked, if it has answered since. On the monotonic clock. */
   #askedAtMs = monotonicMs();
+  /** Of the hello, or of the latest ping. */
+  #roundTripMs = 0;
   #ping: Ping | undefined;
   #isPinging = false;
   readonly #waiting = new Set<() => void>();
@@ -33,20 +37,22 @@ export class LatestVersion {
     return this.#epoch;
   }
 
-  /** Without this call, the version always counts as recent. */
+  /** Call it when the hello is answered. Otherwise the version always counts as recent. */
   refreshWith(ping: Ping): void {
     this.#ping = ping;
+    this.#roundTripMs = monotonicMs() - this.#askedAtMs;
   }
 
   /**
    * Whether a write may be sent. If not, `onRefresh` says when to ask again.
    * @param calledAtMs When the write was called, on the monotonic clock.
+   * @param deadlineAtMs Of the write, if the wait counts towards it.
    */
-  isRecentFor(calledAtMs: number): boolean {
+  isRecentFor(calledAtMs: number, deadlineAtMs = Infinity): boolean {
     const ageMs = calledAtMs - this.#askedAtMs;
     if (ageMs < PING_AFTER_MS || !this.#ping) return true;
     if (!this.#isPinging) void this.#refresh(this.#ping);
-    return ageMs < AGE_MS_MAX;
+    return ageMs < AGE_MS_MAX || deadlineAtMs - monotonicMs() < ROUND_TRIPS_MIN * this.#roundTripMs;
   }
 
   /** Returns a function that unsubscribes. */
@@ -80,6 +86,7 @@ export class LatestVersion {
     this.note(await ping().catch(() => undefined));
     this.#isPinging = false;
     this.#askedAtMs = askedAtMs;
+    this.#roundTripMs = monotonicMs() - askedAtMs;
     for (const callback of this.#waiting) callback();
   }
 }
