@@ -145,6 +145,19 @@ test("a large value waits until its client reads its answers, and delays no othe
   expect(bench.outcomes).toMatchObject({ [slow]: "new 3.1" });
 });
 
+test("a large previous value is only deleted when its client reads its answers", () => {
+  let hasCapacity = false;
+  const bench = new KeyBench([], { clientHasCapacity: () => hasCapacity });
+  bench.isLarge = true;
+  const id = bench.update({ op: "delete", previous: true });
+  bench.settle();
+  expect(bench.outcomes).toEqual({});
+  hasCapacity = true;
+  bench.after(10);
+  bench.settle();
+  expect(bench.results[id]).toMatchObject({ answer: { previous: "before" } });
+});
+
 test("a large value is not fetched for a client that has fallen behind while the read was queued", () => {
   let hasCapacity = true;
   const bench = new KeyBench([], { clientHasCapacity: () => hasCapacity });

@@ -26,7 +26,7 @@ const numbers = (length: number) => Array.from({ length }, (_, index) => index);
 /** Each takes all capacity for bulk calls, or nearly all. */
 const CROWDS = {
   bytes: (kv: KvClient) => kv.putMany(numbers(5).map((at) => [`large${at}`, MEBIBYTE])),
-  operations: (kv: KvClient) => kv.getMany(numbers(126).map((at) => `absent${at}`)),
+  operations: (kv: KvClient) => kv.getMany(numbers(2_046).map((at) => `absent${at}`)),
 };
 
 const STEP = fc.record({
