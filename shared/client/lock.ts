@@ -8,19 +8,19 @@
 // system that it writes to should reject a fencing token that is lower than the last one.
 //
 // The leader queues the waiters, and tells each when to try (U5). Without its advice, they poll.
+// A crowd in one client first waits in requests/lock-waiters.ts.
 import { randomUUID } from "node:crypto";
 import { KvError } from "../errors.ts";
 import { DEADLINE_MS_MAX, LOCK_POLL_MS } from "../limits.ts";
 import { monotonicMs } from "../process/clock.ts";
 import { parsePair } from "../model/record.ts";
 import { clearTimeout, setTimeout, TIMER_MS_MAX } from "../process/timers.ts";
-import type { LeaderFinder } from "./connection/leader-finder.ts";
 import type { DeleteOptions, LockOptions, PutOptions } from "./options.ts";
 import { isFinal } from "./requests/retry-transient.ts";
 import { type Deadline, pause, remainingMs } from "./deadline.ts";
 import { type TestClock, testClockOf } from "./test-clock.ts";
 
-interface Store {
+export interface Store {
   put(key: string, value: string, options: PutOptions): Promise<{ readonly version: string }>;
   delete(key: string, options: DeleteOptions): Promise<unknown>;
 }
@@ -41,8 +41,6 @@ const CLOCK_TOLERANCE = 0.01;
 const RENEWALS = 3;
 /** For deleting the lease of a failed attempt. `close` waits for that. */
 const GIVE_UP_MS = 1_000;
-/** How much longer than its `waitMs` the leader's advice may take. */
-const ADVICE_MS_MAX = 1_000;
 const RETRY_MS_MIN = 10;
 const RETRY_MS_MAX = 250;
 /** A version is an epoch and a number below 2^48. */
@@ -190,25 +188,29 @@ export class Lock {
   }
 }
 
-/** @param key With the client's prefix. */
-export function queueAtLeader(finder: LeaderFinder, key: string, timeoutMs: number): WaitInQueue {
-  return async (waiter, waitMs, signal) => {
-    const limits = { timeoutMs: waitMs + Math.min(timeoutMs, ADVICE_MS_MAX), signal };
-    const answer = finder.session?.call({ op: "waitlock", key, waiter, waitMs }, undefined, limits);
-    return (await answer?.catch(() => undefined))?.isFirst; // the put finds out what is wrong
-  };
-}
-
-/** @throws KvError LOCKED if another client holds the lock for all of `waitMs` */
-export async function acquire(kv: Store, queue: WaitInQueue, name: string, options: LockOptions): Promise<Lock> {
-  const { ttlMs = TTL_MS_DEFAULT, waitMs = 0 } = options;
+/** @throws KvError BAD_REQUEST */
+export function checkTimes({ ttlMs = TTL_MS_DEFAULT, waitMs = 0 }: LockOptions): void {
   if (ttlMs < TTL_MS_MIN)
     throw new KvError("BAD_REQUEST", `ttlMs of a lock must be at least ${TTL_MS_MIN}, not ${ttlMs}; nothing was sent`);
   if (!(Number.isFinite(waitMs) && waitMs >= 0))
     throw new KvError("BAD_REQUEST", `waitMs must be a number of ms, not ${String(waitMs)}; nothing was sent`);
+}
+
+/**
+ * @param calledAtMs When `waitMs` began, on the monotonic clock.
+ * @throws KvError LOCKED if another client holds the lock for all of `waitMs`
+ */
+export async function acquire(
+  kv: Store,
+  queue: WaitInQueue,
+  name: string,
+  options: LockOptions,
+  calledAtMs = monotonicMs(),
+): Promise<Lock> {
+  const { ttlMs = TTL_MS_DEFAULT, waitMs = 0, signal } = options;
   const claim = new LockClaim(randomUUID(), ttlMs);
   try {
-    return await contend(kv, queue, name, claim, options);
+    return await contend(kv, queue, name, claim, { waitMs, deadlineAtMs: calledAtMs + waitMs, signal });
   } catch (error) {
     if (waitMs > 0) void queue(claim.secret, 0);
     // The caller has no lock to release, so others would wait for the whole TTL.
@@ -222,9 +224,9 @@ async function contend(
   queue: WaitInQueue,
   name: string,
   claim: LockClaim,
-  { waitMs = 0, signal }: LockOptions,
+  until: Deadline & { readonly waitMs: number },
 ): Promise<Lock> {
-  const until = { deadlineAtMs: monotonicMs() + waitMs, signal };
+  const { waitMs, signal } = until;
   const put = { ttlMs: claim.ttlMs, consistency: "quorum", ...(signal && { signal }) } as const;
   for (let retryMs = RETRY_MS_MIN; ; retryMs = Math.min(retryMs * 2, RETRY_MS_MAX)) {
     const isFirst = claim.mayBeOurs ? undefined : await untilFirst(queue, claim.secret, until);
@@ -244,8 +246,7 @@ async function contend(
       const leftMs = remainingMs(until);
       if (leftMs <= 0) throw isTaken ? lockedError(name, waitMs) : error;
       const delayMs = isTaken && isFirst ? 0 : Math.min(leftMs, retryMs * (0.5 + Math.random() / 2));
-      if ((await pause({ deadlineAtMs: monotonicMs() + delayMs, signal }, delayMs)) === "aborted")
-        throw new KvError("CANCELLED", "waiting for the lock was aborted by the caller", { aborted: true });
+      if ((await pause({ deadlineAtMs: monotonicMs() + delayMs, signal }, delayMs)) === "aborted") throw abortedError();
     }
   }
 }
@@ -264,7 +265,11 @@ function deleteLease(kv: Store, name: string, { secret }: LockClaim, options?: D
   return kv.delete(name, { ...options, ifValue: secret, consistency: "quorum" });
 }
 
-function lockedError(name: string, waitMs: number): KvError {
+export function abortedError(): KvError {
+  return new KvError("CANCELLED", "waiting for the lock was aborted by the caller", { aborted: true });
+}
+
+export function lockedError(name: string, waitMs: number): KvError {
   const advice = waitMs === 0 ? "set waitMs to wait for it" : `${waitMs} ms have passed: raise waitMs to wait longer`;
   return new KvError("LOCKED", `another client holds the lock "${name}", or is next in line; ${advice}`);
 }

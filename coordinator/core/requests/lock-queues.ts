@@ -6,6 +6,9 @@
 //
 // A request is answered after `LOCK_POLL_MS` at the latest. That lets the first waiter notice a
 // lease that has expired, and shows which waiters are still alive.
+//
+// A queue is sorted by ticket. A client with many waiters draws their tickets in advance, and keeps
+// most of them to itself (shared/client/requests/lock-waiters.ts).
 import { KvError } from "../../../shared/errors.ts";
 import { LOCK_QUEUES_BYTES_MAX } from "../../../shared/limits.ts";
 import type { WireValue } from "../../../shared/model/record.ts";
@@ -21,8 +24,10 @@ const WAITER_BYTES = 600;
 
 interface Queue {
   readonly key: string;
-  /** By name, in the order of their arrival. */
+  /** By name. */
   readonly waiters: Map<string, Waiter>;
+  /** By ticket, with the first one at the end, where it is cheap to remove. */
+  readonly sorted: Waiter[];
   /** False from when the first waiter was told to try, until the lock is released. */
   mayBeFree: boolean;
 }
@@ -31,6 +36,7 @@ interface Waiter {
   readonly queue: Queue;
   readonly name: string;
   readonly client: ClientNumber;
+  readonly ticket: number;
   /** The id of its unanswered request. */
   request?: number | undefined;
   timer?: Timer;
@@ -42,6 +48,7 @@ export class LockQueues {
   readonly #queues = new Map<string, Queue>();
   readonly #byClient = new Map<ClientNumber, Set<Waiter>>();
   #bytes = 0;
+  #lastTicket = 0;
 
   constructor(timers: Timers, replies: Pick<Replies, "answer">) {
     this.#timers = timers;
@@ -49,16 +56,16 @@ export class LockQueues {
   }
 
   /** @throws KvError OVERLOADED */
-  wait(client: ClientNumber, { id, key, waiter: name, waitMs }: RequestOf<"waitlock">): void {
+  wait(client: ClientNumber, { id, key, waiter: name, waitMs, ticket }: RequestOf<"waitlock">): void {
     const queue = this.#queues.get(key);
     const known = queue?.waiters.get(name);
     if (waitMs === 0) {
-      this.#replies.answer(client, id, { isFirst: !queue || firstOf(queue) === known });
+      this.#replies.answer(client, id, { isFirst: !queue || firstOf(queue) === known, ticket: ++this.#lastTicket });
       if (known) this.#remove(known);
       return;
     }
     if (known && known.client !== client) this.#remove(known);
-    const waiter = known?.client === client ? known : this.#add(client, key, name);
+    const waiter = known?.client === client ? known : this.#add(client, key, name, ticket);
     this.#answer(waiter, false);
     waiter.request = id;
     this.#setTimer(waiter, waitMs, () => this.#answer(waiter, firstOf(waiter.queue) === waiter));
@@ -80,13 +87,19 @@ export class LockQueues {
     this.#byClient.delete(client);
   }
 
-  #add(client: ClientNumber, key: string, name: string): Waiter {
+  #add(client: ClientNumber, key: string, name: string, ticket = ++this.#lastTicket): Waiter {
     if (this.#bytes >= LOCK_QUEUES_BYTES_MAX) throw new KvError("OVERLOADED", "too many clients wait for locks");
     this.#bytes += WAITER_BYTES + key.length;
-    const queue = this.#queues.get(key) ?? { key, waiters: new Map<string, Waiter>(), mayBeFree: true };
-    const waiter = { queue, name, client };
+    const queue: Queue = this.#queues.get(key) ?? {
+      key,
+      waiters: new Map<string, Waiter>(),
+      sorted: [],
+      mayBeFree: true,
+    };
+    const waiter = { queue, name, client, ticket };
     this.#queues.set(key, queue);
     queue.waiters.set(name, waiter);
+    queue.sorted.splice(countAfter(queue, ticket), 0, waiter);
     this.#byClient.set(client, (this.#byClient.get(client) ?? new Set<Waiter>()).add(waiter));
     return waiter;
   }
@@ -106,6 +119,7 @@ export class LockQueues {
     this.#bytes -= WAITER_BYTES + queue.key.length;
     this.#byClient.get(client)?.delete(waiter);
     queue.waiters.delete(name);
+    queue.sorted.splice(queue.sorted.indexOf(waiter, countAfter(queue, waiter.ticket)), 1);
     if (queue.waiters.size === 0) this.#queues.delete(queue.key);
   }
 
@@ -129,7 +143,17 @@ export class LockQueues {
   }
 }
 
-function firstOf({ waiters }: Queue): Waiter | undefined {
-  const [first] = waiters.values();
-  return first;
+function firstOf({ sorted }: Queue): Waiter | undefined {
+  return sorted.at(-1);
+}
+
+/** How many waiters have a later ticket. */
+function countAfter({ sorted }: Queue, ticket: number): number {
+  let [low, high] = [0, sorted.length];
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((sorted[middle] as Waiter).ticket > ticket) low = middle + 1;
+    else high = middle;
+  }
+  return low;
 }

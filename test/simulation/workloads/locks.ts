@@ -5,7 +5,8 @@
 // expired.
 import type { KvClient } from "../../../shared/client/client.ts";
 import { type ClientInternals, CLIENT_INTERNALS } from "../../../shared/client/connection/client-internals.ts";
-import { acquire, type Lock, queueAtLeader, type WaitInQueue } from "../../../shared/client/lock.ts";
+import { acquire, type Lock, type Store } from "../../../shared/client/lock.ts";
+import { LockWaiters } from "../../../shared/client/requests/lock-waiters.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { type Application, type ApplicationContext, sleep } from "./application.ts";
 import { chance, pick, type Random } from "../world/random.ts";
@@ -15,6 +16,9 @@ const TTLS_MS = [1_000, 2_000];
 /** Longer than any lease that is not renewed. */
 const LOST_MS_MAX = 5_000;
 const CUT_OFF = 0.3;
+/** Concurrent callers in one client, more than it sends to the leader. */
+const CROWD = 6;
+const CROWDED = 0.25;
 const WAIT_MS = 3_000;
 const HELD_MS_MAX = 500;
 
@@ -31,20 +35,22 @@ export class Locks implements Application {
 
   begin(kv: KvClient, number: number, random: Random): () => Promise<void> {
     const { finder, timeoutMs } = CLIENT_INTERNALS.get(kv) as ClientInternals;
-    // Clients of earlier releases do not queue.
-    const queue: WaitInQueue = number % 4 === 0 ? async () => undefined : queueAtLeader(finder, KEY, timeoutMs);
-    return async () => {
+    const waiters = new LockWaiters(finder, timeoutMs);
+    const take = async (): Promise<void> => {
       let isCutOff = false;
-      const store: Parameters<typeof acquire>[0] = {
+      const store: Store = {
         put: async (...args) => {
           if (isCutOff) throw new KvError("NO_LEADER", "this client is cut off");
           return await kv.put(...args);
         },
         delete: async (...args) => await kv.delete(...args),
       };
-      const ttlMs = pick(random, TTLS_MS);
+      const options = { ttlMs: pick(random, TTLS_MS), waitMs: WAIT_MS };
       try {
-        const lock = await acquire(store, queue, KEY, { ttlMs, waitMs: WAIT_MS });
+        // Clients of earlier releases do not queue.
+        const lock = await (number % 4 === 0
+          ? acquire(store, async () => undefined, KEY, options)
+          : waiters.acquire(store, KEY, KEY, options));
         this.#got(`client ${number}`, lock);
         isCutOff = chance(random, CUT_OFF);
         await sleep(isCutOff ? LOST_MS_MAX : random() * HELD_MS_MAX, lock.signal);
@@ -55,6 +61,7 @@ export class Locks implements Application {
         if (!(error instanceof KvError)) throw error;
       }
     };
+    return async () => void (await Promise.all(Array.from({ length: chance(random, CROWDED) ? CROWD : 1 }, take)));
   }
 
   #got(name: string, lock: Lock): void {
