@@ -16,7 +16,7 @@ import { monotonicMs } from "../process/clock.ts";
 import { parsePair } from "../model/record.ts";
 import { clearTimeout, setTimeout, TIMER_MS_MAX } from "../process/timers.ts";
 import type { DeleteOptions, LockOptions, PutOptions } from "./options.ts";
-import { isFinal } from "./requests/retry-transient.ts";
+import { isFinal, isRetryable } from "./requests/retry-transient.ts";
 import { type Deadline, pause, remainingMs } from "./deadline.ts";
 import { type TestClock, testClockOf } from "./test-clock.ts";
 
@@ -242,7 +242,8 @@ async function contend(
       claim.failed(error);
       if (signal?.aborted === true) throw error;
       const isTaken = error.code === "CONDITION_FAILED";
-      if (!isTaken && (!error.retryable || isFinal(error))) throw error;
+      const mayRetry: boolean = isTaken || isRetryable(error);
+      if (!mayRetry || isFinal(error)) throw error;
       const leftMs = remainingMs(until);
       if (leftMs <= 0) throw isTaken ? lockedError(name, waitMs) : error;
       const delayMs = isTaken && isFirst ? 0 : Math.min(leftMs, retryMs * (0.5 + Math.random() / 2));

@@ -6,12 +6,15 @@ import { waitFor } from "../deadline.ts";
 
 /** Whether the same request may succeed later. */
 export function isTransient(error: unknown): error is KvError {
-  return error instanceof KvError && (error.retryable || error.outcome === "unknown");
+  return error instanceof KvError && (error.outcome === "unknown" || isRetryable(error));
 }
 
-/** Like `isTransient`, but not for INTERNAL: its outcome is unknown, yet the bug would recur. */
+/**
+ * Like `isTransient`, but not for INTERNAL: its outcome is unknown, yet the bug would recur.
+ * Both hold for an operator's token that was accepted before: the servers may have the wrong file.
+ */
 export function isRetryable(error: unknown): error is KvError {
-  return error instanceof KvError && error.retryable;
+  return error instanceof KvError && (error.retryable || error.details["wasAccepted"] === true);
 }
 
 /** No retry of this client can succeed, whatever the code says: it is closed, for example. */

@@ -1,6 +1,7 @@
 // How long `connect` waits, and when a refused token ends the wait.
 import { expect, onTestFinished, test } from "vitest";
 import { connect } from "../../../../shared/client/client.ts";
+import { CLIENT_INTERNALS } from "../../../../shared/client/connection/client-internals.ts";
 import { WRONG_TOKEN } from "../../../../shared/net/auth.ts";
 import { ADMIN, Team } from "../../../coordinator/applications/team.ts";
 import { PATIENT } from "../../../support/patient.ts";
@@ -56,6 +57,17 @@ test("a missing or wrong token is UNAUTHORIZED, however long connect would wait"
         code: "UNAUTHORIZED",
         retryable: false,
       });
+});
+
+test("once it was accepted, a client's operations and a new live map still report a wrong token", async () => {
+  const leader = await server({});
+  await using kv = await connect(leader.address, PATIENT);
+  leader.hello = { ...leader.hello, status: "error", code: "UNAUTHORIZED", message: WRONG_TOKEN };
+  const refusal = { code: "UNAUTHORIZED", retryable: false, details: { wasAccepted: true } };
+  await expect(kv.live()).rejects.toMatchObject(refusal);
+  CLIENT_INTERNALS.get(kv)?.finder.session?.abandon("the leader restarts");
+  await expect(kv.put("a", "1")).rejects.toMatchObject(refusal);
+  await expect(kv.lock("a")).rejects.toMatchObject(refusal);
 });
 
 test("while tokens are rotated, the refusal of one process does not end the search", async () => {
