@@ -36,6 +36,24 @@ function isObject(value: Json | undefined): value is Record<string, Json> {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
+/**
+ * For the answers of program/network/: how many more round trips each takes than with the best
+ * earlier build, or that it fails where one has succeeded.
+ */
+export function lossesOf(earlier: readonly Report[], later: Report): Record<string, number | "fails"> {
+  const losses: Record<string, number | "fails"> = {};
+  for (const [answer, { value }] of Object.entries(later.answers)) {
+    const [cost, best] = [costOf(value), Math.min(...earlier.map(({ answers }) => costOf(answers[answer]?.value)))];
+    if (cost > best) losses[answer] = cost === Infinity ? "fails" : cost - best;
+  }
+  return losses;
+}
+
+function costOf(value: Json | undefined): number {
+  if (typeof value === "number") return value;
+  return value === true ? 0 : Infinity;
+}
+
 /** What the build offers, and the program has not used. */
 export function uncovered({ offered, answers }: Report): string[] {
   const used = new Set(Object.values(answers).flatMap(({ uses }) => uses));

@@ -1,5 +1,5 @@
 // The answers that today's build gives differently from PREVIOUS_RELEASE, on purpose.
-// A new release empties this table.
+// A new release empties `INTENDED`.
 
 export interface Intended {
   readonly reason: string;
@@ -20,5 +20,31 @@ export const INTENDED: readonly Intended[] = [
   {
     reason: "close waits for only one more commit of a stream.delete",
     answers: ["close during the stream.delete of 200 chunks"],
+  },
+];
+
+/** The calls that write, by their owner. */
+const WRITERS = {
+  KvClient:
+    "put, putJson, delete, expire, increment, append, atomic, putMany, deleteMany, transaction, lock, lock with waitMs",
+  Lock: "release",
+  KeyvStore: "set, delete, clear",
+  SessionStore: "set, touch, regenerate, destroy, clear",
+  RateLimitStore: "increment, decrement, resetKey, resetAll",
+  driver: "setItem, removeItem, clear",
+  Queue: "add, addJob",
+};
+
+/** Each row adds one round trip to the lowest count of NETWORK_RELEASES. */
+export const EXTRA_ROUND_TRIPS: readonly Intended[] = [
+  {
+    reason: "A write after a silence waits for a ping, so that its outcome stays known in a failover (C8).",
+    answers: Object.entries(WRITERS).flatMap(([owner, calls]) =>
+      calls.split(", ").map((call) => `${owner}.${call} after a pause`),
+    ),
+  },
+  {
+    reason: "A caller asks the leader whether it is the first in the lock's queue (U5).",
+    answers: ["KvClient.lock", "KvClient.lock with waitMs"].flatMap((call) => [call, `${call} after a pause`]),
   },
 ];

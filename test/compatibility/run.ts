@@ -16,6 +16,9 @@ const PROGRAM = "test/compatibility/program";
 const PORTS = 30;
 const OPTIONS = "--ignoreConfig --noCheck --noResolve --rewriteRelativeImportExtensions --target es2023".split(" ");
 
+/** A folder of the program with a main.ts, and with records of its own. */
+type Part = "." | "network";
+
 function sourcesOfProgram(): string[] {
   const names = readdirSync(path.join(TODAY, PROGRAM), { recursive: true, encoding: "utf8" });
   return names
@@ -24,9 +27,10 @@ function sourcesOfProgram(): string[] {
     .sort();
 }
 
-/** Of the program's sources. */
-export function programHash(): string {
+/** Of the sources of one part. */
+export function programHash(part: Part = "."): string {
   const text = sourcesOfProgram()
+    .filter((file) => file.startsWith(path.join(PROGRAM, "network")) === (part === "network"))
     .map((file) => readFileSync(path.join(TODAY, file), "utf8"))
     .join("");
   return createHash("sha256").update(text.replaceAll("\r\n", "\n")).digest("hex");
@@ -43,9 +47,9 @@ export class Program implements Disposable {
     writeFileSync(path.join(this.#folder, "package.json"), '{ "type": "module" }');
   }
 
-  async run(build: string): Promise<Report> {
+  async run(build: string, part: Part = "."): Promise<Report> {
     const cwd = mkdtempSync(path.join(this.#folder, "run-"));
-    const args = [path.join(this.#folder, PROGRAM, "main.js"), build];
+    const args = [path.join(this.#folder, PROGRAM, part, "main.js"), build];
     for (let count = 0; count < PORTS; count++) args.push(String(await freePort()));
     await promisify(execFile)(process.execPath, args, { cwd, env: programEnv() });
     return JSON.parse(readFileSync(path.join(cwd, "report.json"), "utf8")) as Report;

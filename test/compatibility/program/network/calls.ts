@@ -1,0 +1,208 @@
+// The calls whose round trips are counted. Each row prepares its keys, and returns the call.
+//
+// What scans stays in one partition, so that its pages do not depend on the keys of other rows.
+import type * as Bullmq from "bullmq";
+import type { KvClient } from "../../../../shared/client/client.ts";
+import { all, TTL_MS } from "../answers.ts";
+import { packageOfBuild } from "../build.ts";
+import { type Library, track } from "../library/tracking.ts";
+
+interface Surroundings {
+  readonly kv: KvClient;
+  /** A second client with the same keys. */
+  readonly other: KvClient;
+  readonly library: Library;
+  readonly connect: () => Promise<KvClient>;
+}
+
+export type Prepare = (surroundings: Surroundings) => Promise<() => unknown>;
+type Table = Readonly<Record<string, Prepare>>;
+
+const PARTITION = "p~";
+const LASTING = { ttlMs: TTL_MS };
+const SESSION = { cookie: { originalMaxAge: null, expires: null } };
+const KEYS = Array.from({ length: 2_000 }, (_, index) => `key:${index}`);
+const PAIRS = KEYS.map((key) => [key, "1"] as const);
+const WAITERS = 5_000;
+
+/** Rows for several calls on what `make` returns. */
+function rows<Subject>(
+  owner: string,
+  make: (surroundings: Surroundings) => Subject | Promise<Subject>,
+  calls: Readonly<Record<string, (subject: Subject) => unknown>>,
+): Table {
+  const table: Record<string, Prepare> = {};
+  for (const [name, call] of Object.entries(calls))
+    table[`${owner}.${name}`] = async (surroundings) => {
+      const subject = await make(surroundings);
+      return () => call(subject);
+    };
+  return table;
+}
+
+function partitionWith(pairs: readonly (readonly [string, string])[]): (given: Surroundings) => Promise<KvClient> {
+  return async ({ kv, other }) => {
+    await other.prefix(PARTITION).putMany(pairs);
+    return kv.prefix(PARTITION);
+  };
+}
+
+const withKey = partitionWith([["a", "1"]]);
+
+function called(start: (callback: (error?: unknown) => void) => void): Promise<void> {
+  return new Promise((resolve, reject) => start((error) => (error instanceof Error ? reject(error) : resolve())));
+}
+
+async function fulfilled(results: Promise<PromiseSettledResult<unknown>[]>): Promise<void> {
+  for (const result of await results) if (result.status === "rejected") throw result.reason;
+}
+
+/** Each is one request. */
+export const WRITES: Table = rows("KvClient", withKey, {
+  put: (kv) => kv.put("a", "2"),
+  putJson: (kv) => kv.putJson("a", 2),
+  delete: (kv) => kv.delete("a"),
+  expire: (kv) => kv.expire("a", LASTING),
+  increment: (kv) => kv.increment("a"),
+  append: (kv) => kv.append("a", "2"),
+  atomic: (kv) => kv.atomic().check("e", null).put("a", "2").putJson("b", 2).increment("c").delete("d").commit(),
+  putMany: (kv) => fulfilled(kv.putMany([["a", "2"]])),
+  deleteMany: (kv) => fulfilled(kv.deleteMany(["a"])),
+});
+
+const CLIENT: Table = {
+  ...rows("holdfast", (given) => given, { connect: async ({ connect }) => (await connect()).close() }),
+  ...rows("KvClient", withKey, {
+    get: (kv) => kv.get("a"),
+    "get at one": (kv) => kv.get("a", { consistency: "one" }),
+    "get at all": (kv) => kv.get("a", { consistency: "all" }),
+    getMany: (kv) => fulfilled(kv.getMany(["a", "b"])),
+    scan: (kv) => all(kv.scan()),
+    scanPage: (kv) => kv.scanPage(),
+    count: (kv) => kv.count({ prefix: "a" }),
+    deletePrefix: (kv) => kv.deletePrefix("a"),
+    transaction: (kv) => kv.transaction(async (tx) => tx.putJson("b", await track(tx).get("a"))),
+    lock: (kv) => kv.lock("b", LASTING),
+    "lock with waitMs": (kv) => kv.lock("b", { ...LASTING, waitMs: TTL_MS }),
+    watch: (kv) => kv.watch().ready,
+    live: (kv) => kv.live(),
+  }),
+  ...rows("KvClient", ({ connect }) => connect(), { "count of all": (kv) => kv.count().then(() => kv.close()) }),
+  ...rows("Lock", ({ kv }) => kv.lock("a", LASTING), { release: (lock) => lock.release() }),
+  ...rows("LiveMap", async ({ kv }) => ({ written: await kv.put("a", "1"), map: await kv.live() }), {
+    waitFor: ({ map, written }) => map.waitFor(written),
+  }),
+  ...rows("Stream", async ({ kv, other }) => (await other.stream("log").add(1), kv), {
+    add: (kv) => kv.stream("log").add(2),
+    "add in a commit": (kv) => kv.atomic().put("a", "1").add(kv.stream("log"), 2).commit(),
+    read: (kv) => all(kv.stream("log").read({ after: 0, wait: false })),
+    delete: (kv) => kv.stream("log").delete(),
+  }),
+};
+
+async function keyv({ kv, library }: Surroundings): Promise<InstanceType<Library["./keyv"]["KeyvStore"]>> {
+  const store = new library["./keyv"].KeyvStore(kv.prefix(PARTITION));
+  await store.set("a", "1");
+  return store;
+}
+
+async function sessions({ kv, library }: Surroundings): Promise<InstanceType<Library["./session"]["SessionStore"]>> {
+  const store = new library["./session"].SessionStore(kv.prefix(PARTITION), LASTING);
+  store.generate = () => {};
+  await called((done) => store.set("a", SESSION, done));
+  return store;
+}
+
+async function limits({ kv, library }: Surroundings): Promise<InstanceType<Library["./rate-limit"]["RateLimitStore"]>> {
+  const store = new library["./rate-limit"].RateLimitStore(kv.prefix(PARTITION));
+  store.init({ windowMs: TTL_MS });
+  await store.increment("a");
+  return store;
+}
+
+async function storage({ kv, library }: Surroundings): Promise<ReturnType<Library["./unstorage"]["storageDriver"]>> {
+  const driver = track(library["./unstorage"].storageDriver(kv.prefix(PARTITION)), "driver");
+  await driver.setItem("a", "1");
+  return driver;
+}
+
+async function jobs(given: Surroundings): Promise<Surroundings & { readonly queue: Bullmq.Queue }> {
+  const { Queue, setDefaultBackendFactory } = packageOfBuild<typeof Bullmq>("bullmq");
+  setDefaultBackendFactory(given.library["./bullmq"].bullmqBackend(given.kv) as never);
+  const queue = new Queue("mails", { connection: {} });
+  await queue.add("welcome", {});
+  return { ...given, queue };
+}
+
+const ADAPTERS: Table = {
+  ...rows("KeyvStore", keyv, {
+    get: (store) => store.get("a"),
+    set: (store) => store.set("a", "2"),
+    delete: (store) => store.delete("a"),
+    iterator: (store) => all(store.iterator()),
+    clear: (store) => store.clear(),
+  }),
+  ...rows("SessionStore", sessions, {
+    get: (store) => called((done) => store.get("a", done)),
+    load: (store) => called((done) => store.load("b", done)),
+    set: (store) => called((done) => store.set("a", SESSION, done)),
+    compareAndSet: (store) => called((done) => store.compareAndSet("a", "a", SESSION, done)),
+    touch: (store) => called((done) => store.touch("a", SESSION, done)),
+    regenerate: (store) => called((done) => store.regenerate({ sessionID: "a" }, done)),
+    destroy: (store) => called((done) => store.destroy("a", done)),
+    all: (store) => called((done) => store.all(done)),
+    ids: (store) => called((done) => store.ids(done)),
+    length: (store) => called((done) => store.length(done)),
+    clear: (store) => called((done) => store.clear(done)),
+  }),
+  ...rows("RateLimitStore", limits, {
+    get: (store) => store.get("a"),
+    increment: (store) => store.increment("a"),
+    decrement: (store) => store.decrement("a"),
+    resetKey: (store) => store.resetKey("a"),
+    resetAll: (store) => store.resetAll(),
+  }),
+  ...rows("driver", storage, {
+    hasItem: (driver) => driver.hasItem("a"),
+    getItem: (driver) => driver.getItem("a"),
+    getKeys: (driver) => driver.getKeys(),
+    setItem: (driver) => driver.setItem("a", "2"),
+    removeItem: (driver) => driver.removeItem("a"),
+    clear: (driver) => driver.clear(),
+    watch: async (driver) => (await driver.watch(() => {}))(),
+  }),
+  ...rows("Queue", jobs, {
+    add: ({ queue }) => queue.add("welcome", {}),
+    getJob: ({ queue }) => queue.getJob("1"),
+    addJob: ({ kv, library, queue }) => kv.transaction((tx) => library["./bullmq"].addJob(tx, queue, "welcome", {})),
+  }),
+};
+
+export const CALLS: Table = { ...WRITES, ...CLIENT, ...ADAPTERS };
+
+export const BULK_CALLS: Table = rows("KvClient", partitionWith(PAIRS), {
+  getMany: (kv) => fulfilled(kv.getMany(KEYS)),
+  "getMany of one key each": (kv) => Promise.all(KEYS.map((key) => fulfilled(kv.getMany([key])))),
+  putMany: (kv) => fulfilled(kv.putMany(PAIRS)),
+  "putMany with keepTtl": (kv) => fulfilled(kv.putMany(PAIRS, { keepTtl: true })),
+  "putMany with ifValue": (kv) => fulfilled(kv.putMany(PAIRS, { ifValue: "1" })),
+  deleteMany: (kv) => fulfilled(kv.deleteMany(KEYS)),
+  "deleteMany with previous": (kv) => fulfilled(kv.deleteMany(KEYS, { previous: true })),
+  deletePrefix: (kv) => kv.deletePrefix("key:"),
+  scan: (kv) => all(kv.scan({ values: true })),
+});
+
+/** A release by a client in which more callers wait for locks than it can have requests in flight. */
+export function inCrowd(locks: number): Prepare {
+  return async ({ kv, other }) => {
+    const names = Array.from({ length: locks }, (_, index) => String(index));
+    await other.putMany(names.slice(1).map((name) => [name, "held"]));
+    const held = await kv.lock("0", LASTING);
+    const stop = new AbortController();
+    for (const name of names)
+      for (let waiter = 0; waiter < WAITERS / locks; waiter++)
+        kv.lock(name, { ...LASTING, waitMs: TTL_MS, signal: stop.signal }).catch(() => {});
+    await kv.put("behind the crowd", "1");
+    return () => held.release().finally(() => stop.abort());
+  };
+}
