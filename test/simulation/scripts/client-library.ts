@@ -130,6 +130,21 @@ export const CLIENT_LIBRARY_SCRIPTS: Scripts = {
     withoutRule: ["unknown", "unknown"],
   },
 
+  // The link has become slow. A quiet client's timeout allows one round trip, and most of another.
+  "C8-hurried": {
+    run(cluster) {
+      return withClient(cluster, async (kv) => {
+        cluster.delay(600, ({ to }) => to === CLIENT);
+        await sleep(1_500);
+        await kv.increment("visits");
+        await sleep(1_500);
+        return await kv.increment("visits", 1, { timeoutMs: 1_150 }).then(({ value }) => value, outcomeOf);
+      });
+    },
+    withRule: 2,
+    withoutRule: "unknown",
+  },
+
   // A watch has begun at "now". Its leader dies before a change or a cursor has arrived.
   "W2-start": {
     run(cluster) {
@@ -187,5 +202,31 @@ export const CLIENT_LIBRARY_SCRIPTS: Scripts = {
     },
     withRule: "acquired",
     withoutRule: "failed",
+  },
+
+  // Two clients have more waiters than they send to the leader.
+  "U5-ticket": {
+    run(cluster) {
+      const { world } = cluster;
+      return withClient(cluster, async (kv) => {
+        await using other = libraryClient(world, new Process("other", world.timers), 10_000);
+        const held = await other.lock("lock");
+        const holders: number[] = [];
+        const take = async (client: KvClient, caller: number): Promise<void> => {
+          await using _lock = await client.lock("lock", { waitMs: 10_000 });
+          holders.push(caller);
+          await sleep(40);
+        };
+        const callers: Promise<void>[] = [];
+        for (const client of [kv, other, kv, kv, other]) {
+          for (let count = 0; count < 7; count++) callers.push(take(client, callers.length));
+          await sleep(50);
+        }
+        await Promise.all([held.release(), ...callers]);
+        return holders.every((caller, at) => caller === at) ? "in order" : "overtaken";
+      });
+    },
+    withRule: "in order",
+    withoutRule: "overtaken",
   },
 };
