@@ -33,7 +33,7 @@ import { isNoSpace } from "../../storage-node/engine/wal/files.ts";
 import { replaceClusterFile, replaceFile } from "../server/state-files.ts";
 import { formatIsMissing, positionFilesOf, recordPosition } from "./damage.ts";
 import type { Home } from "./home.ts";
-import { removeSocket } from "./sharing/socket.ts";
+import { removeSocket } from "../../shared/net/store-socket.ts";
 
 export const NODE_ID = "A" as NodeId;
 

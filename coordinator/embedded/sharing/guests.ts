@@ -11,7 +11,7 @@ import type { Transport } from "../../../shared/net/sockets.ts";
 import { clearInterval, setInterval, setTimeout, sleepUnref, within } from "../../../shared/process/timers.ts";
 import type { Held } from "../../../shared/process/unix-sockets.ts";
 import { Relay } from "./relay.ts";
-import { listenForGuests, type Visitor } from "./socket.ts";
+import { listenForGuests, type Visitor } from "../../../shared/net/store-socket.ts";
 
 const CHECK_MS = 1_000;
 /** A transaction is idle between its writes, so one look at the log is not enough. */

@@ -3,11 +3,11 @@
 
 import { existsSync } from "node:fs";
 import path from "node:path";
-import { CONNECTION, type OpenSession, openSession, unreachable } from "../../shared/client/connection/session.ts";
-import { DEADLINE_MS_DEFAULT } from "../../shared/limits.ts";
-import { NdjsonConnection } from "../../shared/net/connection.ts";
-import { SECRET_FILE, SHARED_SOCKET } from "../../shared/process/data-directory.ts";
-import { connectToHolder } from "../embedded/sharing/socket.ts";
+import { CONNECTION, type OpenSession, openSession, unreachable } from "./session.ts";
+import { DEADLINE_MS_DEFAULT } from "../../limits.ts";
+import { NdjsonConnection } from "../../net/connection.ts";
+import { SECRET_FILE, SHARED_SOCKET } from "../../process/data-directory.ts";
+import { connectToHolder } from "../../net/store-socket.ts";
 
 /** None unless the store was last opened with `shared`. */
 export function socketAddresses(store: string): string[] {

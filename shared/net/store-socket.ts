@@ -12,11 +12,11 @@ import { randomBytes, timingSafeEqual } from "node:crypto";
 import { chmodSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import type { Socket } from "node:net";
 import path from "node:path";
-import { type Fields, fieldsIn } from "../../../shared/json.ts";
-import { SECRET_FILE, SHARED_SOCKET } from "../../../shared/process/data-directory.ts";
-import { connectAt, type Held, serveAt } from "../../../shared/process/unix-sockets.ts";
-import { IS_WINDOWS } from "../../../shared/process/windows.ts";
-import { createForOwner } from "../../../shared/process/ownership.ts";
+import { type Fields, fieldsIn } from "../json.ts";
+import { SECRET_FILE, SHARED_SOCKET } from "../process/data-directory.ts";
+import { connectAt, type Held, serveAt } from "../process/unix-sockets.ts";
+import { IS_WINDOWS } from "../process/windows.ts";
+import { createForOwner } from "../process/ownership.ts";
 
 const PROOF_CHARS = 32;
 const LINE_CHARS_MAX = 1_024;
