@@ -5,6 +5,7 @@
 import { tracingChannel } from "node:diagnostics_channel";
 import type { KvError } from "../errors.ts";
 import { parseAddress } from "../model/address.ts";
+import { isSocketAddress } from "./connection/store-sessions.ts";
 import type { ClientMessage } from "./connection/wire.ts";
 
 /** The context that subscribers receive. All events of one operation share the same object. */
@@ -31,7 +32,7 @@ export const operations = tracingChannel<TracedOperation, TracedOperation>("hold
 
 /** @param leader Its address */
 export function traced(message: ClientMessage, leader: string | undefined): TracedOperation {
-  const { host, port } = leader === undefined ? {} : parseAddress(leader);
+  const { host, port } = leader === undefined || isSocketAddress(leader) ? {} : parseAddress(leader);
   const size = message.op === "atomic" ? message.checks.length + message.changes.length : 1;
   return {
     attributes: {

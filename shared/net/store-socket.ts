@@ -21,8 +21,11 @@ import { createForOwner } from "../process/ownership.ts";
 const PROOF_CHARS = 32;
 const LINE_CHARS_MAX = 1_024;
 
-/** `tether`: no lines follow. Each guest process keeps one, to learn when the holder leaves. */
-export type Destination = "leader" | "node" | "tether";
+/**
+ * `tether`: no lines follow. Each guest process keeps one, to learn when the holder leaves.
+ * `notice`: the same for a client that cannot take over. Release 0.6.0 treats it as `leader`.
+ */
+export type Destination = "leader" | "node" | "tether" | "notice";
 
 export interface Greeting {
   readonly cluster: string;

@@ -40,6 +40,7 @@ export class Guests {
   readonly #sockets = new Set<Socket>();
   readonly #relays = new Map<Socket, Relay>();
   readonly #tethers = new Set<Socket>();
+  readonly #notices = new Set<Socket>();
   /** Those that came while the store was opening. */
   readonly #waiting: Visitor[] = [];
   #server: Held | undefined;
@@ -50,7 +51,7 @@ export class Guests {
     const accepted = (socket: Socket): void => {
       this.#sockets.add(socket);
       socket.on("close", () => {
-        for (const sockets of [this.#sockets, this.#relays, this.#tethers]) sockets.delete(socket);
+        for (const sockets of [this.#sockets, this.#relays, this.#tethers, this.#notices]) sockets.delete(socket);
       });
     };
     this.#server = await listenForGuests(store, accepted, (visitor) => this.#serve(visitor));
@@ -87,7 +88,8 @@ export class Guests {
 
   /** Resolves when each process has stopped sending, and the store has read all that it sent. */
   async dismiss(): Promise<void> {
-    const left = [...this.#tethers].map((tether) => new Promise((resolve) => tether.end().once("close", resolve)));
+    const sockets = [...this.#tethers, ...this.#notices];
+    const left = sockets.map((socket) => new Promise((resolve) => socket.end().once("close", resolve)));
     await within(Promise.all(left), BLOCKED_GUEST_MS_MAX);
   }
 
@@ -109,6 +111,7 @@ export class Guests {
     if (!host) return void this.#waiting.push(visitor);
     visitor.greet(host.cluster);
     if (to === "tether") this.#tethers.add(socket);
+    else if (to === "notice") this.#notices.add(socket);
     else this.#relays.set(socket, new Relay(socket, host.dial(to === "node" ? EMBEDDED_NODE : EMBEDDED_LEADER)));
   }
 }

@@ -47,12 +47,13 @@ export function readClusterFile(file: string): ClusterFile | undefined {
   if (!text(cluster) || !Array.isArray(addresses) || !addresses.every(text)) throw damaged(file);
   const known = found as typeof found & ClusterFile;
   const isStore = known.addresses.some(isEmbeddedAddress);
-  return isStore ? { ...known, addresses: [...portBeside(file), ...known.addresses] } : known;
+  return isStore ? { ...known, addresses: [...portOf(path.dirname(file)), ...known.addresses] } : known;
 }
 
-function portBeside(clusterFile: string): string[] {
+/** The address of the `port` of an embedded store, if it has one. */
+export function portOf(store: string): string[] {
   try {
-    const address = readJson(path.join(path.dirname(clusterFile), PORT_FILE))?.["address"];
+    const address = readJson(path.join(store, PORT_FILE))?.["address"];
     return typeof address === "string" ? [address] : [];
   } catch {
     return []; // the next `open` replaces it

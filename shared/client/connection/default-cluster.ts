@@ -1,17 +1,20 @@
-// Chooses the default cluster when no address is given.
+// Chooses the default cluster when no address is given, or finds the one in a given directory.
 //
 // First choice is the cluster file in this directory or its nearest ancestor. Next is the variable
 // HOLDFAST_CONNECT, in the format of `--connect`. Last is a coordinator on this machine, unless
 // `./runtime up` started it for another directory: its data belongs to that project.
 
-import { statSync } from "node:fs";
+import { existsSync, statSync } from "node:fs";
 import path from "node:path";
 import { KvError } from "../../errors.ts";
 import { formatAddress, parseAddress } from "../../model/address.ts";
+import { isEmbeddedAddress } from "../../model/embedded-address.ts";
+import { SHARED_SOCKET, storeDirectory } from "../../process/data-directory.ts";
 import { userId } from "../../process/user.ts";
 import { IS_WINDOWS } from "../../process/windows.ts";
 import type { ClientHelloAnswer } from "../../protocol/client-messages.ts";
-import { readClusterFile } from "./cluster-file.ts";
+import { portOf, readClusterFile } from "./cluster-file.ts";
+import { isSharedWithUser } from "./store-sessions.ts";
 
 export const DEFAULT_PORT = 7401;
 export const CLUSTER_FILE = path.join("data", "cluster.json");
@@ -85,9 +88,10 @@ export function checkOwner(
   throw new KvError("BAD_REQUEST", `${text}; start your own with npx holdfast up, or use that one with ${choice}`);
 }
 
-/** The default addresses, and a check that they lead to the intended cluster. */
+/** The addresses of a directory, and a check that they lead to the intended cluster. */
 export interface DefaultCluster {
-  readonly addresses: readonly string[];
+  /** They change when a store starts, or grows into a cluster. Never throws. */
+  readonly addresses: () => readonly string[];
   /** @throws KvError if this process belongs to another cluster */
   readonly check: (hello: ClientHelloAnswer, address: string) => void;
   /** The cluster file that has chosen the cluster, if one has. */
@@ -115,21 +119,67 @@ export function overriddenVariable(
 /** @throws KvError if two clusters belong to this directory, or a file is damaged */
 export function defaultCluster(): DefaultCluster {
   const { files, addresses, isGuess } = findDefaultSeeds();
-  const found = files.flatMap((file) => readClusterFile(file) ?? []);
-  const [first, other] = new Set(found.map(({ cluster }) => cluster));
-  if (first === undefined) {
-    const check = (hello: ClientHelloAnswer, address: string): void =>
-      checkOwner(hello, address, `connect("${address}")`);
-    return { addresses, check: isGuess ? check : () => {} };
-  }
+  const found = clusterOf(files);
+  if (found) return { ...found, file: files[0] as string };
+  if (!isGuess) return { addresses: () => addresses, check: () => {} };
+  const ofNewCluster = addressesIn([UP_CLUSTER_FILE], []);
+  return {
+    addresses: () => [...addresses, ...ofNewCluster()],
+    check: (hello, address) => checkOwner(hello, address, `connect("${address}")`),
+  };
+}
+
+/**
+ * The store or cluster in a directory. One that has none yet only counts if it is written as a
+ * path, because a bare name is more likely a host without its port.
+ * @throws KvError if it has two clusters, or a file is damaged
+ */
+export function clusterInDirectory(directory: string): DefaultCluster | undefined {
+  if (directory === "") return undefined;
+  const store = storeDirectory(directory);
+  const files = [directory, store].map((parent) => path.join(parent, path.basename(CLUSTER_FILE)));
+  const found = clusterOf(files.filter((file) => existsSync(file)));
+  const isPath = path.isAbsolute(directory) || /^\.\.?(?:$|[/\\])/.test(directory);
+  if (found || !isPath) return found;
+  return { addresses: addressesIn(files, [path.resolve(store, SHARED_SOCKET)]), check: () => {} };
+}
+
+/** @throws KvError if the files name two clusters, or one is damaged */
+function clusterOf(files: readonly string[]): DefaultCluster | undefined {
+  const [first, other] = new Set(files.flatMap((file) => readClusterFile(file)?.cluster ?? []));
+  if (first === undefined) return undefined;
   const where = files.join(" and ");
   if (other !== undefined)
     throw new KvError("BAD_REQUEST", `there are two clusters, in ${where}: name one, as in connect("127.0.0.1:7401")`);
   return {
-    addresses: found.flatMap((file) => file.addresses),
-    file: files[0] as string,
+    addresses: addressesIn(files, []),
     check: ({ cluster }) => {
       if (cluster !== first) throw new KvError("BAD_REQUEST", `it does not belong to the cluster in ${where}`);
     },
   };
+}
+
+/** Reads the files at each call. While they are missing or damaged, the last addresses stay. */
+function addressesIn(files: readonly string[], atFirst: readonly string[]): DefaultCluster["addresses"] {
+  const absolute = files.map((file) => path.resolve(file)); // the working directory may change
+  let latest = atFirst;
+  return () => {
+    const current = absolute.flatMap(addressesInFile);
+    if (current.length > 0) latest = current;
+    return latest;
+  };
+}
+
+function addressesInFile(file: string): readonly string[] {
+  try {
+    const addresses = readClusterFile(file)?.addresses ?? [];
+    if (!addresses.some(isEmbeddedAddress)) return addresses;
+    const store = path.dirname(file);
+    // The port outlasts the socket in a handover, and may refuse a client that has no token.
+    const unused = isSharedWithUser(store) ? portOf(store) : [];
+    const others = addresses.filter((address) => !isEmbeddedAddress(address) && !unused.includes(address));
+    return [...others, path.join(store, SHARED_SOCKET)];
+  } catch {
+    return [];
+  }
 }
