@@ -14,7 +14,6 @@ import { formatAddress } from "../../shared/model/address.ts";
 import type { TopologyChange } from "../../shared/protocol/client-messages.ts";
 import { isNodeId } from "../../shared/model/record.ts";
 import { removeDirectory } from "../../shared/process/file-system.ts";
-import { sleep } from "../../shared/process/timers.ts";
 import { NodeServer } from "../../storage-node/server.ts";
 import { CoordinatorServer } from "../server/server.ts";
 import { AdvancingClock } from "./clock.ts";
@@ -38,8 +37,6 @@ export interface ClusterOptions {
 const NODES_MAX = 26;
 const COORDINATORS_MAX = 5;
 const ADD_TIMEOUT_MS = 20_000;
-/** Without a quorum, the effects of `advanceClock` have to wait. The caller does not. */
-const SETTLE_MS_MAX = 5_000;
 /**
  * Keeps `connect` from reading HOLDFAST_TOKEN, which is for another cluster. This one requires
  * none.
@@ -76,7 +73,7 @@ export class TestCluster implements AsyncDisposable {
   readonly #nodes = new Map<string, { server: NodeServer | undefined; readonly port: number }>();
   readonly #coordinators: CoordinatorServer[] = [];
   readonly #clients = new Set<KvClient>();
-  readonly #clock = new AdvancingClock();
+  readonly #clock = new AdvancingClock(() => Promise.all(this.#coordinators.map((server) => server.sweep())));
   readonly #connect: typeof connect;
   #closing: Promise<void> | undefined;
 
@@ -168,14 +165,7 @@ export class TestCluster implements AsyncDisposable {
    */
   async advanceClock(ms: number): Promise<void> {
     if (this.#closing) throw new KvError("SHUTTING_DOWN", "the cluster is closed, so its clock cannot advance");
-    this.#clock.advance(ms);
-    const settle = async (): Promise<void> => {
-      await Promise.all(this.#coordinators.map((coordinator) => coordinator.sweep()));
-      await this.#clock.notifyClients();
-    };
-    const settled = new AbortController();
-    await Promise.race([settle(), sleep(SETTLE_MS_MAX, settled.signal)]);
-    settled.abort();
+    await this.#clock.advance(ms);
   }
 
   /** Stops everything and removes the data. */

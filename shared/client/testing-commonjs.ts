@@ -4,6 +4,8 @@
 import { runInThisContext } from "node:vm";
 import { connect } from "./client.ts";
 
+export { advanceClockOf as advanceClock } from "./test-clock.ts";
+
 const CLUSTER = "../../../bundle/coordinator/testing/test-cluster.js";
 
 /** The types of this entry are those of coordinator/testing/cluster.ts. */

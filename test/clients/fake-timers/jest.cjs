@@ -4,7 +4,7 @@ const isInstalled = "clock" in setTimeout;
 const { KvError } = require("holdfast");
 const { bullmqBackend } = require("holdfast/bullmq");
 const { open } = require("holdfast/embedded");
-const { startCluster, TestCluster } = require("holdfast/testing");
+const { advanceClock, startCluster, TestCluster } = require("holdfast/testing");
 const { runPrograms } = require("./program.cjs");
 
 const HOUR_MS = 3_600_000;
@@ -38,5 +38,19 @@ test("errors, values and advanceClock cross the border of the sandbox", async ()
     expect((await backend.moveToActive("token"))[1]).toBe("later");
   } finally {
     await cluster.close();
+  }
+});
+
+test("advanceClock reaches the store of an application that is loaded anew", async () => {
+  jest.useRealTimers();
+  jest.resetModules();
+  const kv = await require("holdfast/embedded").open(":memory:", { shared: true, timeoutMs: 60_000 });
+  try {
+    const backend = require("holdfast/bullmq").bullmqBackend(kv)("mail", {});
+    await backend.addJob({ name: "job", data: "{}", opts: { delay: HOUR_MS }, timestamp: Date.now() }, "later");
+    await advanceClock(kv, HOUR_MS);
+    expect((await backend.moveToActive("token"))[1]).toBe("later");
+  } finally {
+    await kv.close();
   }
 });

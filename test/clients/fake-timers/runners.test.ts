@@ -80,7 +80,7 @@ test.skipIf(!fs.existsSync(JEST)).each(MOMENTS)(
       fakeTimers: { enableGlobally: isEarly },
     };
     const args = [JEST, "--runInBand", "--no-watchman", `--config=${JSON.stringify(config)}`];
-    expect(await outputOf(args, isEarly)).toMatch(/Tests: +2 passed/);
+    expect(await outputOf(args, isEarly)).toMatch(/Tests: +3 passed/);
   },
 );
 

@@ -263,7 +263,7 @@ test("its types are strict and complete for TypeScript, as ES modules and Common
 import { KeyvStore } from "holdfast/keyv";
 import { RateLimitStore } from "holdfast/rate-limit";
 import { SessionStore } from "holdfast/session";
-import { startCluster, type TestCluster } from "holdfast/testing";
+import { advanceClock, startCluster, type TestCluster } from "holdfast/testing";
 import { storageDriver } from "holdfast/unstorage";
 ${ADAPTERS}
 export async function use(options: ConnectOptions): Promise<string | undefined> {
@@ -278,6 +278,7 @@ export async function use(options: ConnectOptions): Promise<string | undefined> 
   // @ts-expect-error the level is one of three
   await kv.get("a", { consistency: "most" });
   adapters(await cluster.connect());
+  await advanceClock(kv, 1);
   await cluster.close();
   return entry === null ? new KvError("NOT_FOUND", written.version).code : entry.text();
 }

@@ -66,6 +66,11 @@ export async function useTesting(library: Library): Promise<void> {
     await kv.put(key, "1", { ttlMs: TTL_MS });
     return [await cluster.advanceClock(TTL_MS), await kv.get(key)];
   });
+  await ask("advanceClock of a client", async (key) => {
+    const { advanceClock } = library["./testing"];
+    await kv.put(key, "1", { ttlMs: TTL_MS });
+    return [await advanceClock(kv, TTL_MS), await kv.get(key)];
+  });
   for (const ms of [-1, NaN, "1", null]) await ask(`advanceClock by ${ms}`, () => cluster.advanceClock(ms as never));
   await ask("stopNode and startNode", async () => [await cluster.stopNode("A"), await cluster.startNode("A")]);
   await ask("stopNode of an unknown node", () => cluster.stopNode("Z"));
