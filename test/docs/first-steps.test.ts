@@ -78,7 +78,16 @@ longTest("the README installs the package, and its program runs", async () => {
 longTest("install.md installs the package in an application, and globally", async () => {
   await using terminal = await Terminal.open();
   const [pack, install, version, global] = terminal.commandsOf("docs/install.md", 5);
-  const commands = [pack, IN_APPLICATION, install, version, global, "../global/bin/holdfast-node --help"];
+  const commands = [
+    IN_APPLICATION,
+    "cd ../holdfast",
+    pack,
+    "cd ../shop",
+    install,
+    version,
+    global,
+    "../global/bin/holdfast-node --help",
+  ];
   const printed = await inClone(terminal, commands);
   expect(printed.split("\n")).toContain(ownVersion());
   expect(printed).toContain("Usage: holdfast-node ");

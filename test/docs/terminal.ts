@@ -41,6 +41,14 @@ export function examplesOf(page: string): Example[] {
   return codeBlocks({ path: page, text }).map((block) => ({ ...block, at: `${page}:${block.line}` }));
 }
 
+/** The commands in all blocks of a page. It takes their number, so that a new one gets a test. */
+export function commandsOf(page: string, count: number): string[] {
+  const blocks = examplesOf(page).map(({ text }) => text.replaceAll("\\\n", ""));
+  const commands = blocks.join("").match(COMMAND) ?? [];
+  expect(commands).toHaveLength(count);
+  return commands;
+}
+
 export class Terminal implements AsyncDisposable {
   readonly folder = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-docs-"));
   readonly #ports = new Map<string, number>();
@@ -82,12 +90,8 @@ exec "$NODE" "$ROOT/runtime" "$@"`;
     return text.replaceAll(PORT, (port) => String(this.#ports.get(port)));
   }
 
-  /** The commands in all blocks of a page. It takes their number, so that a new one gets a test. */
   commandsOf(page: string, count: number): string[] {
-    const blocks = examplesOf(page).map(({ text }) => this.withOwnPorts(text.replaceAll("\\\n", "")));
-    const commands = blocks.join("").match(COMMAND) ?? [];
-    expect(commands).toHaveLength(count);
-    return commands;
+    return commandsOf(page, count).map((command) => this.withOwnPorts(command));
   }
 
   /** @returns everything that was printed. @throws Error with the same where the command failed */
