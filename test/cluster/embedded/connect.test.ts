@@ -68,7 +68,7 @@ test("large values, tracing, an application's token and the driver of unstorage 
   const traced = vi.fn();
   const { start } = tracingChannel("holdfast:operation");
   start.subscribe(traced);
-  onTestFinished(() => void start.unsubscribe(traced));
+  onTestFinished(() => start.unsubscribe(traced));
   await using admin = await openAnySession("data/up/shared.sock", PATIENT);
   const { token } = await admin.call({ op: "addapp", app: "shop", prefix: "shop:" });
   await using kv = await connect("./data", { ...PATIENT, token });
@@ -140,7 +140,7 @@ test("a client and its watch outlive a killed holder, and the growth into a clus
   await first.ready;
   await using kv = await connect(PATIENT);
   process.chdir(ROOT);
-  await using live = await kv.live({ parse: (entry) => entry.text() });
+  using live = await kv.live({ parse: (entry) => entry.text() });
   const expectService = async (value: string): Promise<void> => {
     await kv.get("name", { consistency: "all" }); // unlike a write, it can meet a dead connection
     await kv.put("name", value);

@@ -38,7 +38,7 @@ test("advanceClock expires the keys, messages and locks of one store", async () 
   await kv.put("long", "1", { ttlMs: 3 * HOUR_MS });
   const lost = await kv.lock("lost", { ttlMs: HOUR_MS });
   await using kept = await kv.lock("kept", { ttlMs: 3 * HOUR_MS });
-  await using live = await kv.live({ prefix: "short", parse: (entry) => entry.text() });
+  using live = await kv.live({ prefix: "short", parse: (entry) => entry.text() });
 
   await advanceClock(kv, HOUR_MS / 2);
   expect(await textOf(kv, "short")).toBe("1");
