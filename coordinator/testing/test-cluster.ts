@@ -16,7 +16,7 @@ import { isNodeId } from "../../shared/model/record.ts";
 import { removeDirectory } from "../../shared/process/file-system.ts";
 import { NodeServer } from "../../storage-node/server.ts";
 import { CoordinatorServer } from "../server/server.ts";
-import { AdvancingClock } from "./clock.ts";
+import { AdvancingClock } from "../server/advancing-clock.ts";
 
 export interface ClusterOptions {
   /** Number of storage nodes, 1 to 26, with the ids A, B, C, … Default: 1, which starts fastest. */

@@ -2,7 +2,7 @@
 // suites expect that a key with a short TTL is still there, which then holds on any machine.
 // Timeouts and heartbeats keep the real time.
 import { vi } from "vitest";
-import { AdvancingClock } from "../../coordinator/testing/clock.ts";
+import { AdvancingClock } from "../../coordinator/server/advancing-clock.ts";
 import { LeaderTime } from "../../shared/model/cluster-time.ts";
 
 export interface StoppedClock extends Disposable {
