@@ -2,8 +2,8 @@
 // ends the application's process nor keeps it alive.
 
 import { KvError } from "../../shared/errors.ts";
-import type { OwnTime } from "../../shared/model/cluster-time.ts";
 import type { InsideNetwork } from "../../shared/net/inside.ts";
+import type { Alone } from "../core/alone.ts";
 import type { Surroundings } from "../server/surroundings.ts";
 
 /** No other process can reach the node of an embedded store, so none can join it. */
@@ -13,10 +13,10 @@ const IS_EMBEDDED = new KvError(
   "an embedded store has one node and one coordinator. To grow it into a cluster, see docs/grow.md",
 );
 
-export function insideApplication(network: InsideNetwork, time: OwnTime): Surroundings {
+export function insideApplication(network: InsideNetwork, alone: Alone): Surroundings {
   return {
     network,
-    alone: { time },
+    alone,
     openFiles: () => undefined,
     refusalOf: (op) => (NEED_A_CLUSTER.has(op) ? IS_EMBEDDED : undefined),
     crashed: network.crashed,

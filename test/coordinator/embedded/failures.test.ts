@@ -84,7 +84,11 @@ test("a full disk fails puts, until there is space again", async () => {
   await first.close();
   files.free = 100 * 1024 * 1024;
   const kv = await openedOnSimulated(files);
-  await expect(kv.put("c", "3")).rejects.toMatchObject({ code: "DISK_FULL", outcome: "failed" });
+  const message = `the disk is full at ${path.join(data, "up", "A")}, so nothing was stored. Delete data, or free some space`;
+  const refusal = { code: "DISK_FULL", outcome: "failed", message };
+  await expect(kv.put("c", "3")).rejects.toMatchObject(refusal);
+  await expect(kv.increment("c")).rejects.toMatchObject(refusal);
+  await expect(kv.atomic().put("c", "3").put("d", "4").commit()).rejects.toMatchObject(refusal);
   expect(await textOf(kv, "a")).toBe("1");
   expect(await kv.delete("b")).toMatchObject({ found: true });
   files.free = 2 ** 40;
