@@ -3,7 +3,7 @@
 import type { Attachment, OpenOptions } from "../../shared/client/embedded/options.ts";
 import { KvError } from "../../shared/errors.ts";
 
-/** Calls do not overlap. */
+/** Calls of `open` may overlap each other, but none overlaps `close`. */
 export interface Access {
   /** For each client. @throws KvError */
   open(options: OpenOptions): Promise<ClientAccess>;

@@ -79,7 +79,7 @@ export class StoreDirectory implements Home {
    */
   static async claim(directory: string, waitMs: number): Promise<StoreDirectory> {
     checkContents(directory);
-    createDurably(directory); // it may have been deleted while this waited in the queue
+    createDurably(directory); // it may have been deleted while this waited for a `close`
     createDurably(storeDirectory(directory));
     const lock = await lockWithin(directory, waitMs);
     try {
@@ -220,5 +220,5 @@ function openElsewhere(directory: string, error: DirectoryInUseError): KvError {
   const other = pid === "" ? "another process" : `another process (pid ${pid})`;
   const who = pid === String(process.pid) ? "another thread or call of this process, or another container," : other;
   const advice = `To share the store, pass { shared: true } to every open() of it. Or ${useCluster(directory)}`;
-  return new KvError("LOCKED", `${who} has opened ${directory}. ${advice}`);
+  return new KvError("LOCKED", `${who} has opened ${directory}. ${advice}`, { pid });
 }

@@ -9,7 +9,7 @@
 // After that, the connection carries the usual lines of the leader or the node.
 
 import { randomBytes, timingSafeEqual } from "node:crypto";
-import { chmodSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import type { Socket } from "node:net";
 import path from "node:path";
 import { type Fields, fieldsIn } from "../json.ts";
@@ -73,6 +73,11 @@ export async function listenForGuests(
     server.close();
     throw error;
   }
+}
+
+/** False if a file that guests need is missing. */
+export function hasSocket(store: string): boolean {
+  return existsSync(path.join(store, SECRET_FILE)) && (IS_WINDOWS || existsSync(path.join(store, SHARED_SOCKET)));
 }
 
 /** Removes what an earlier holder has left. Only for the process that has locked the directory. */

@@ -11,7 +11,7 @@ import type { Transport } from "../../../shared/net/sockets.ts";
 import { clearInterval, setInterval, setTimeout, sleepUnref, within } from "../../../shared/process/timers.ts";
 import type { Held } from "../../../shared/process/unix-sockets.ts";
 import { Relay } from "./relay.ts";
-import { listenForGuests, type Visitor } from "../../../shared/net/store-socket.ts";
+import { listenForGuests, removeSocket, type Visitor } from "../../../shared/net/store-socket.ts";
 
 const CHECK_MS = 1_000;
 /** A transaction is idle between its writes, so one look at the log is not enough. */
@@ -57,6 +57,14 @@ export class Guests {
     this.#server = await listenForGuests(store, accepted, (visitor) => this.#serve(visitor));
   }
 
+  /** Replaces the socket and the secret. Connections stay. @throws an error of the system */
+  async listenAgain(store: string): Promise<void> {
+    this.#stopListening();
+    removeSocket(store);
+    await this.listen(store);
+    if (!this.#host) this.#stopListening(); // the store has begun to close meanwhile
+  }
+
   admit(host: Host): void {
     this.#host = host;
     if (hosts.size === 0) timer = setInterval(check, CHECK_MS).unref();
@@ -81,8 +89,7 @@ export class Guests {
 
   /** Existing connections stay. */
   admitNoMore(): void {
-    this.#server?.close();
-    this.#server = undefined;
+    this.#stopListening();
     this.#host = undefined;
   }
 
@@ -102,6 +109,11 @@ export class Guests {
       if (socket.writableLength === 0) socket.destroy();
       else setTimeout(() => socket.destroy(), BLOCKED_GUEST_MS_MAX).unref();
     }
+  }
+
+  #stopListening(): void {
+    this.#server?.close();
+    this.#server = undefined;
   }
 
   #serve(visitor: Visitor): void {

@@ -3,6 +3,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { expect, test, vi } from "vitest";
 import { SharedAccess } from "../../../coordinator/embedded/sharing/shared-access.ts";
+import { sharedDirectory } from "../../../coordinator/embedded/sharing/shared-directory.ts";
 import { timeSource } from "../../../shared/process/time-source.ts";
 import { DiskEngine } from "../../../storage-node/engine/disk-engine.ts";
 import { longTest } from "../../support/long.ts";
@@ -34,7 +35,7 @@ longTest("the log does not grow although each holder of a shared store leaves at
   const kv = await opened();
   await kv.putMany(Array.from({ length: 15_000 }, (_, index) => [`key${index}`, "v".repeat(200)] as const));
   await kv.close();
-  let [holder, successor] = [new SharedAccess(data, undefined), new SharedAccess(data, undefined)];
+  let [holder, successor] = [new SharedAccess(sharedDirectory(data)), new SharedAccess(sharedDirectory(data))];
   await holder.open(PATIENT);
   for (let handovers = 0; handovers < 20; handovers++) {
     const { reach } = await successor.open(PATIENT);
