@@ -43,7 +43,7 @@ export class PendingWrites {
     return found && found.position > this.#durable ? found : undefined;
   }
 
-  /** @param write Its position must be higher than that of all others. */
+  /** @param write Its position must not be lower than that of any other. */
   add(write: PendingWrite): void {
     this.#newer.set(write.key, write);
     this.#queue.push(write);
