@@ -29,8 +29,6 @@ export const REASONS: readonly Reason[] = [
       "coordinator/core/coordinator.ts": ["#sweep"],
       "coordinator/core/leader.ts": ["sweep"],
       "coordinator/core/repair/expiry.ts": ["sweepOnce"],
-      "storage-node/core/direct-reads.ts": ["alone"],
-      "storage-node/core/node.ts": ["readAlone"],
     },
   },
   {

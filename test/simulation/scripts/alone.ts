@@ -1,9 +1,47 @@
-// Scripted scenarios for the leader of an embedded store (C18).
-import { A, FIRST, KEY, resultOf, type Scripts } from "./script.ts";
+// Scripted scenarios for the leader of an embedded store (C18), and for its ways to write.
+import { ALONE_BEAT_MS } from "../../../coordinator/core/alone.ts";
+import { ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
+import type { Message } from "../world/network.ts";
+import { A, FIRST, KEY, resultOf, type Scripts, type Script, type ScriptedCluster, writes } from "./script.ts";
+import { judge, watch } from "./watches.ts";
 
 const EMBEDDED = { alone: true, members: 1 };
 const ITERATIONS = 30;
 const ITERATION_MS = 1_200;
+
+/** Too large for one batch, so a commit of it has a journal. */
+const LARGE = "x".repeat(70_000);
+/** With it, the write of a single key reaches the node in a line. */
+const IN_LINE = { report: true };
+
+function commitOf(value: string, keys = [KEY], fields: Message = {}): Message {
+  return { op: "atomic", changes: keys.map((key) => ({ op: "put", key, value, ...fields })) };
+}
+
+function reopen(cluster: ScriptedCluster): void {
+  cluster.world.crashNode(A);
+  cluster.node(A).stallDisk(0);
+  cluster.world.startNode(A);
+  cluster.world.runFor(2_000);
+}
+
+/** Whether the leader takes the write with this answer for the latest. */
+function replace(cluster: ScriptedCluster, { version }: Message): unknown {
+  cluster.world.runFor(100);
+  return resultOf(cluster.ask({ op: "put", key: KEY, value: "next", ifVersion: version, ...IN_LINE }));
+}
+
+function onStalledDisk(request: Message): Script {
+  return {
+    ...EMBEDDED,
+    run(cluster) {
+      cluster.node(A).stallDisk(15_000);
+      return resultOf(cluster.ask(request));
+    },
+    withRule: "TIMEOUT",
+    withoutRule: "ok",
+  };
+}
 
 export const ALONE_SCRIPTS: Scripts = {
   // A write waits for a thread, and the node refuses heartbeats meanwhile.
@@ -32,5 +70,120 @@ export const ALONE_SCRIPTS: Scripts = {
     },
     withRule: "leader",
     withoutRule: "waiting",
+  },
+
+  T15: {
+    ...EMBEDDED,
+    run(cluster) {
+      const keys = Array.from({ length: 100 }, (_, index) => `key ${index}`);
+      for (const value of ["1", "2", "3", "4"]) {
+        cluster.node(A).stallDisk(1_000);
+        cluster.send(commitOf(value, keys));
+        cluster.world.runFor(100);
+        reopen(cluster);
+        if (new Set(keys.map((key) => cluster.stored(A, key)?.value)).size > 1) return "torn";
+      }
+      return "whole";
+    },
+    withRule: "whole",
+    withoutRule: "torn",
+  },
+
+  // A value moves to another key, and the leader does not know yet that the disk is full.
+  "T15-refusal": {
+    ...EMBEDDED,
+    run(cluster) {
+      cluster.drop(({ message }) => message["op"] === "heartbeat");
+      cluster.put("1");
+      cluster.node(A).disk.admission = "deletes";
+      cluster.ask({
+        op: "atomic",
+        changes: [
+          { op: "delete", key: KEY },
+          { op: "put", key: "other", value: "1" },
+        ],
+      });
+      return [KEY, "other"].filter((key) => cluster.get(key) === "1").length;
+    },
+    withRule: 1,
+    withoutRule: 0,
+  },
+
+  "T15-durable": onStalledDisk({
+    ...commitOf("1"),
+    checks: Array.from({ length: ATOMIC_KEYS_MAX }, (_, index) => ({ key: `key ${index}`, version: null })),
+  }),
+
+  "T15-predecessor": {
+    ...EMBEDDED,
+    readCache: true,
+    run(cluster) {
+      cluster.node(A).stallDisk(100);
+      const first = cluster.send(commitOf(LARGE));
+      cluster.must(commitOf("small"));
+      return replace(cluster, first());
+    },
+    withRule: "CONDITION_FAILED",
+    withoutRule: "ok",
+  },
+
+  "T15-cache": {
+    ...EMBEDDED,
+    readCache: true,
+    run(cluster) {
+      const first = cluster.put("1", { ifAbsent: true, ...IN_LINE });
+      cluster.must(commitOf("2"));
+      return replace(cluster, first);
+    },
+    withRule: "CONDITION_FAILED",
+    withoutRule: "ok",
+  },
+
+  // A backup resumes after a crash that has kept a batch.
+  "T15-cursor": {
+    ...EMBEDDED,
+    run(cluster) {
+      const watchers = watch(cluster);
+      cluster.world.runFor(2_000);
+      cluster.node(A).stallDisk(15_000);
+      cluster.send(commitOf("1"));
+      cluster.world.runFor(3_000);
+      cluster.node(A).failWrite();
+      reopen(cluster);
+      cluster.world.runFor(5_000);
+      return judge(watchers, "1");
+    },
+    withRule: "up to date",
+    withoutRule: "stale",
+  },
+
+  "T15-doubt": {
+    ...EMBEDDED,
+    run(cluster) {
+      const { world } = cluster;
+      const watchers = watch(cluster);
+      world.runFor(world.timers.untilBeat(ALONE_BEAT_MS) + 2_100); // doubts are settled on the beat
+      const release = cluster.hold(writes({ value: "old" }));
+      cluster.ask({ op: "put", key: KEY, value: "old", timeoutMs: 50, ...IN_LINE });
+      cluster.must(commitOf("new"));
+      world.runFor(15_000); // for some seconds, the leader would not publish an older version
+      release();
+      world.runFor(2_000);
+      return judge(watchers, "new");
+    },
+    withRule: "up to date",
+    withoutRule: "stale",
+  },
+
+  "T15-sweep": {
+    ...EMBEDDED,
+    run(cluster) {
+      cluster.world.runFor(5_000); // the sweep finds that nothing expires
+      cluster.must(commitOf("1", [KEY], { ttlMs: 100 }));
+      cluster.world.runFor(5_000);
+      return cluster.stored(A)?.value;
+    },
+    withRule: null,
+    withoutRule: "1",
   },
 };

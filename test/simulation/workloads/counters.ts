@@ -5,7 +5,8 @@ import type { Count } from "../checkers/counts.ts";
 import type { Message } from "../world/network.ts";
 import { Process } from "../world/process.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
-import { RpcConnection, type World } from "../world/world.ts";
+import type { World } from "../world/world.ts";
+import { askPage } from "./scans/ask-page.ts";
 
 const EVERY_MS = 100;
 const TIMEOUTS_MS = [20, 300, 1_000];
@@ -53,12 +54,8 @@ export class Counter {
   }
 
   #next(options: Message, soFar: Omit<Count, "completed">): void {
-    const { coordinators, leader, network } = this.#world;
-    const address = leader?.process.name ?? pick(this.#random, [...coordinators.keys()]) ?? "";
-    const rpc = new RpcConnection(network, this.#process, address);
     const timeoutMs = pick(this.#random, TIMEOUTS_MS);
-    rpc.ask({ op: "scan", count: true, prefix: this.#prefix, timeoutMs, ...options }, (answer) => {
-      rpc.close();
+    askPage(this.#world, this.#process, { count: true, prefix: this.#prefix, timeoutMs, ...options }, (answer) => {
       if (answer["status"] !== "ok") return this.start();
       const { count, cursor } = answer as { count: number; cursor?: string };
       const counted = { ...soFar, count: soFar.count + count };

@@ -127,6 +127,7 @@ export class QuorumReader {
 
   /** @param lagMsMax How long the reader may stall after its first request. */
   #read(key: string, lagMsMax = 0): void {
+    this.#readLocally(key);
     const random = this.#random;
     const slot = slotOf(key, this.#isOlder ? this.#seed % PARTITIONED_SEED_MIN : this.#seed);
     const holders = this.#holders.get(slot);
@@ -145,6 +146,15 @@ export class QuorumReader {
       });
     const first = pick(random, rpcs);
     for (const rpc of rpcs) this.#process.after(rpc === first ? 0 : random() * lagMsMax, () => ask(rpc));
+  }
+
+  /** As the application of an embedded store does, for `get` and `getMany`. */
+  #readLocally(key: string): void {
+    const found = this.#world.ownNode?.readAlone(key, this.#process.now);
+    if (found === undefined || (found && found.expiresAt !== 0 && found.expiresAt <= (found.time ?? Infinity))) return;
+    const end = this.#begin(key, this.#number);
+    const value = found && labelOf(textOf(found.value) ?? "");
+    this.#process.after(0.001, () => end({ value, version: found?.version ?? "0.0" }));
   }
 
   #compare(found: readonly (ReadResult | undefined)[], end: (reading: Reading) => void): void {

@@ -34,7 +34,7 @@ export interface CoordinatorHost {
   readonly readCache: boolean;
   /** Undefined: voters elect the leader. */
   readonly etcd: SimulatedEtcd | undefined;
-  readonly alone: Alone | undefined;
+  readonly alone: () => Alone | undefined;
   readonly lineage: Lineage | undefined;
   readonly request: (coordinator: SimulatedCoordinator, message: Message) => void;
   readonly role: (coordinator: SimulatedCoordinator, role: CoordinatorRole) => void;
@@ -108,7 +108,7 @@ export class SimulatedCoordinator {
         wallClock: () => this.process.wallTime,
         maintenance,
         electionTimeoutMs: this.#host.electionTimeoutMs?.(),
-        alone,
+        alone: alone(),
         ...(!readCache && { readCacheBytes: 0 }),
         ...(etcd && { etcd: { location: "etcd://simulated/k", prefix: "k" } }),
       },
@@ -126,6 +126,11 @@ export class SimulatedCoordinator {
   /** Ends its open requests, as the last step after SIGTERM. It keeps answering until `crash`. */
   stop(): void {
     for (const effect of this.core?.stop() ?? []) this.#execute(effect);
+  }
+
+  /** The log of its own node is on disk up to this position. */
+  becameDurable(position: number): void {
+    this.process.inLife(this.process.life, () => this.#handle({ type: "durable", position }));
   }
 
   crash(): void {

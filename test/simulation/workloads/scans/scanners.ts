@@ -9,8 +9,9 @@ import type { Message } from "../../world/network.ts";
 import { Process } from "../../world/process.ts";
 import type { BeginReading, Reading } from "../quorum-readers.ts";
 import { between, chance, pick, type Random } from "../../world/random.ts";
-import { RpcConnection, type World } from "../../world/world.ts";
+import type { World } from "../../world/world.ts";
 import { scanWhole } from "./whole-scan.ts";
+import { askPage } from "./ask-page.ts";
 
 const EVERY_MS = 150;
 const TIMEOUTS_MS = [300, 1_000];
@@ -81,14 +82,10 @@ export class Scanner {
 
   /** @param left The keys that the scan has not come to, in its order. */
   #next(options: Message, left: readonly string[]): void {
-    const { coordinators, leader, network } = this.#world;
     const random = this.#random;
-    const address = leader?.process.name ?? pick(random, [...coordinators.keys()]) ?? "";
-    const rpc = new RpcConnection(network, this.#process, address);
     const reads = left.map((key) => this.#begin(key, this.#number));
     const timeoutMs = pick(random, TIMEOUTS_MS);
-    rpc.ask({ op: "scan", prefix: this.#prefix, values: true, timeoutMs, ...options }, (answer) => {
-      rpc.close();
+    askPage(this.#world, this.#process, { prefix: this.#prefix, values: true, timeoutMs, ...options }, (answer) => {
       if (answer["status"] !== "ok") return this.start();
       const { entries, cursor } = answer as unknown as Page;
       if (entries.length > Number(options["limit"]))
