@@ -34,6 +34,9 @@ async function fill(directory: string, keys: number): Promise<string[]> {
     while (next < keys) await kv.put(next % 2 === 0 ? `plain:${next++}` : `sorted:${next % 7}~${next++}`, `é${next}`);
   };
   await Promise.all(Array.from({ length: 200 }, writer));
+  // The cluster repeats the journal of the large commit, but must keep the small one after it (T15).
+  for (const value of ["x".repeat(70_000), "small"])
+    await kv.atomic().put("plain:0", value).put("sorted:1~1", value).commit();
   return await contents(kv);
 }
 

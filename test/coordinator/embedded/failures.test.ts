@@ -11,16 +11,9 @@ import { StorageNode } from "../../../storage-node/core/node.ts";
 import { NotOnDiskError, SimulatedFiles } from "../../support/engine/files.ts";
 import { LONG, longTest } from "../../support/long.ts";
 import { soon } from "../../support/polling.ts";
-import { data, folder, opened, openedOn, textOf, useDataDirectories } from "./folders.ts";
+import { data, folder, opened, openedOnSimulated, textOf, useDataDirectories } from "./folders.ts";
 
 useDataDirectories();
-
-/** A simulated disk has the node's format file, but `open` looks for it on the real one. */
-async function openedOnSimulated(files: SimulatedFiles, directory = data): Promise<KvClient> {
-  const kv = await openedOn(files, directory);
-  fs.writeFileSync(path.join(directory, "up", "A", "format.json"), "");
-  return kv;
-}
 
 async function expectAllToFail(kv: KvClient, cause: string): Promise<void> {
   const message = expect.stringMatching(new RegExp(`has failed: .*${cause}.*Open it again`));
@@ -152,7 +145,13 @@ test("a power cut loses no confirmed write, and tears no transaction", async () 
       };
       const write = async (bound: { min: number; max: number }, writer: number): Promise<void> => {
         for (;;) {
-          const both = kv.atomic().increment(`count:${writer}`).increment(`twin:${writer}`);
+          // Across several sectors, or so large that the commit has journals (T15).
+          const padding = "x".repeat([3_000, 0, 3_000, 70_000][bound.max % 4]!);
+          const both = kv
+            .atomic()
+            .increment(`count:${writer}`)
+            .put(`padding:${writer}`, padding)
+            .increment(`twin:${writer}`);
           const written = writer % 2 === 1 ? both.commit() : kv.increment(`count:${writer}`);
           const error = await written.then(
             () => undefined,

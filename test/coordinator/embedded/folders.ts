@@ -9,6 +9,8 @@ import type { KvClient } from "../../../shared/client/client.ts";
 import { openWith } from "../../../shared/client/embedded/open.ts";
 import type { FileLayer } from "../../../storage-node/engine/wal/files.ts";
 import { PATIENT } from "../../support/patient.ts";
+import { readBatch } from "../../../storage-node/engine/wal/format.ts";
+import { segmentNumber } from "../../../storage-node/engine/wal/segments.ts";
 
 export let folder = "";
 /** In `folder`. It does not exist at first. */
@@ -38,6 +40,23 @@ export async function openedOn(files: FileLayer, directory = data): Promise<KvCl
   const kv = await openWith((given, options) => attach(given, options, files), directory, PATIENT);
   clients.push(kv);
   return kv;
+}
+
+/** A simulated disk has the node's format file, but `open` looks for it on the real one. */
+export async function openedOnSimulated(files: FileLayer, directory = data): Promise<KvClient> {
+  const kv = await openedOn(files, directory);
+  fs.writeFileSync(path.join(directory, "up", "A", "format.json"), "");
+  return kv;
+}
+
+export function batchesIn(name: string, bytes: Buffer) {
+  const batches = [];
+  for (let at = 0; ;) {
+    const found = readBatch(bytes, at, segmentNumber(path.basename(name)) ?? -1);
+    if (found.kind !== "batch") return batches;
+    batches.push({ name, at, end: found.next, bytes: bytes.subarray(at, found.next) });
+    at = found.next;
+  }
 }
 
 export async function textOf(kv: KvClient, key: string): Promise<string | undefined> {

@@ -48,7 +48,8 @@ async function race(clients: readonly KvClient[], round: number): Promise<readon
     const value = `v${++values}`;
     const written = keys.filter((other) => other !== key);
     const calls = written.map((other) => history.invoke({ client, op: "put", key: other, value }));
-    await written.reduce((atomic, other) => atomic.put(other, value), kv.atomic()).commit();
+    const padded = kv.atomic().put(`padding${client}`, "x".repeat(below(2) * 70_000)); // large ones have journals
+    await written.reduce((atomic, other) => atomic.put(other, value), padded).commit();
     for (const call of calls) call.ok();
   }
 

@@ -62,7 +62,7 @@ test("a scan and a count have the keys of a commit of any size, as soon as it is
     await kv
       .atomic()
       .put(key, "")
-      .put("other", "v".repeat(place * 5_000))
+      .put("other", "v".repeat(place * 10_000))
       .commit();
     const found = await Promise.all([all(kv.scan({ prefix })), kv.count({ prefix })]);
     expect(found).toEqual([KEYS.slice(0, place + 1), { count: place + 1 }]);

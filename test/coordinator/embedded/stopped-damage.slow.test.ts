@@ -9,12 +9,11 @@ import path from "node:path";
 import { expect, test } from "vitest";
 import { compact, verify } from "../../../coordinator/cli/data-directories.ts";
 import { fencingTokenOf } from "../../../shared/client/lock.ts";
-import { HEADER_BYTES, readBatch } from "../../../storage-node/engine/wal/format.ts";
-import { segmentNumber } from "../../../storage-node/engine/wal/segments.ts";
+import { HEADER_BYTES } from "../../../storage-node/engine/wal/format.ts";
 import { LONG } from "../../support/long.ts";
 import { seededRandom } from "../../support/random.ts";
 import { SEED } from "../../support/seed.ts";
-import { data, folder, opened, useDataDirectories } from "./folders.ts";
+import { batchesIn, data, folder, opened, useDataDirectories } from "./folders.ts";
 
 const DAMAGES = Number(process.env["DAMAGES"] ?? (LONG ? 100 : 10));
 const FIRST = Number(process.env["FIRST"] ?? 0);
@@ -80,16 +79,6 @@ function filesOf(directory: string): Map<string, Buffer> {
   const names = fs.readdirSync(store, { recursive: true, encoding: "utf8" }).sort();
   const files = names.filter((name) => /^A\/|^position/.test(name) && fs.statSync(path.join(store, name)).isFile());
   return new Map(files.map((name) => [name, fs.readFileSync(path.join(store, name))]));
-}
-
-function batchesIn(name: string, bytes: Buffer) {
-  const batches = [];
-  for (let at = 0; ;) {
-    const found = readBatch(bytes, at, segmentNumber(path.basename(name)) ?? -1);
-    if (found.kind !== "batch") return batches;
-    batches.push({ name, at, end: found.next, bytes: bytes.subarray(at, found.next) });
-    at = found.next;
-  }
 }
 
 /** Most bytes of a log are unused, so it aims at a batch. @returns what it has done */

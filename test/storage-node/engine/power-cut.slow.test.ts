@@ -6,6 +6,7 @@
 //
 // After each cut the engine must open. It must have the first records that were appended, up to
 // some point, and all among them that were acknowledged or that an earlier start has found.
+// That point is never within one append (T15).
 //
 // POWER_CUTS sets the number of cuts, and SEED the first seed.
 import { copyFile, mkdir } from "node:fs/promises";
@@ -73,6 +74,7 @@ async function run(seed: number): Promise<{ cuts: number; tailsCut: number; comm
   let files = new SimulatedFiles(seed);
   let history: WalRecord[] = [];
   let acknowledged = 0;
+  const continued = new WeakSet<WalRecord>();
   const totals = { cuts: 0, tailsCut: 0, commits: 0 };
   await machine.restart();
   try {
@@ -114,6 +116,7 @@ async function run(seed: number): Promise<{ cuts: number; tailsCut: number; comm
         expect(engine.position, where).toBeGreaterThanOrEqual(acknowledged);
         expect(engine.position, where).toBeLessThanOrEqual(history.length);
         history = history.slice(0, engine.position);
+        expect(continued.has(history.at(-1)!), `${where}: an append is torn`).toBe(false);
         if (engine.tailCut) totals.tailsCut++;
         await engine.purged(10_000);
         EngineModel.of(history).matches(engine, where, { recovered: true });
@@ -127,6 +130,7 @@ async function run(seed: number): Promise<{ cuts: number; tailsCut: number; comm
             randomRecord(random, history.length + n + 1),
           );
           history.push(...batch);
+          for (const record of batch.slice(0, -1)) continued.add(record);
           engine.append(batch);
           // Commits of the table are slow compared with the simulated files. So wait for one at
           // times.
