@@ -13,10 +13,11 @@ const IS_EMBEDDED = new KvError(
   "an embedded store has one node and one coordinator. To grow it into a cluster, see docs/grow.md",
 );
 
-export function insideApplication(network: InsideNetwork, alone: Alone): Surroundings {
+export function insideApplication(network: InsideNetwork, alone: Alone, flushLog: () => void): Surroundings {
   return {
     network,
     alone,
+    flushLog,
     openFiles: () => undefined,
     refusalOf: (op) => (NEED_A_CLUSTER.has(op) ? IS_EMBEDDED : undefined),
     crashed: network.crashed,

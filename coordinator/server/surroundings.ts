@@ -11,6 +11,8 @@ export interface Surroundings {
   readonly network: InsideNetwork | undefined;
   /** Set if no other coordinator can exist. */
   readonly alone: Alone | undefined;
+  /** Starts the write of the log in this process. If that blocks, a `durable` event is queued. */
+  readonly flushLog: (() => void) | undefined;
   /** Without files, the coordinator has no vote, and `foundCluster` says which cluster it leads. */
   openFiles(clusterFile: string, warn: (text: string) => void): Promise<CoordinatorFiles> | undefined;
   /** Why an operation is not available here, once the cluster exists. */
@@ -24,6 +26,7 @@ export interface Surroundings {
 export const OWN_PROCESS: Surroundings = {
   network: undefined,
   alone: undefined,
+  flushLog: undefined,
   openFiles: (clusterFile, warn) => CoordinatorFiles.open(clusterFile, warn),
   refusalOf: () => undefined,
   crashed: (error) => {

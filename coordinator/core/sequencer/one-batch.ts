@@ -58,7 +58,7 @@ export function writeOneBatch(epoch: Epoch, writes: readonly WriteOp[], stored: 
     slot.operationBegan();
     slot.writeSent(write.expiresAt !== 0);
     readCache.writeIssued(write);
-    epoch.replicas.countWrite(slot.members);
+    epoch.replicas.countCall(slot.members, "writes");
   }
   ownLog.whenDurable(position, () => {
     for (const write of writes) readCache.writeStored(write);
