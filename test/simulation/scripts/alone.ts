@@ -2,7 +2,18 @@
 import { ALONE_BEAT_MS } from "../../../coordinator/core/alone.ts";
 import { ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
 import type { Message } from "../world/network.ts";
-import { A, FIRST, KEY, resultOf, type Scripts, type Script, type ScriptedCluster, writes } from "./script.ts";
+import {
+  A,
+  FIRST,
+  KEY,
+  resultOf,
+  type Scripts,
+  type Script,
+  type ScriptedCluster,
+  writes,
+  expirySweep,
+  step,
+} from "./script.ts";
 import { judge, watch } from "./watches.ts";
 
 const EMBEDDED = { alone: true, members: 1 };
@@ -185,5 +196,88 @@ export const ALONE_SCRIPTS: Scripts = {
     },
     withRule: null,
     withoutRule: "1",
+  },
+
+  // Two clients take a lock. The first one's write is still on its way to the node.
+  C19: {
+    ...EMBEDDED,
+    run(cluster) {
+      cluster.delay(200, writes({ value: "first" }));
+      cluster.send({ op: "put", key: KEY, value: "first", ifAbsent: true, ...IN_LINE });
+      cluster.world.runFor(50);
+      return resultOf(cluster.ask({ op: "put", key: KEY, value: "second", ifAbsent: true }));
+    },
+    withRule: "CONDITION_FAILED",
+    withoutRule: "ok",
+  },
+
+  "C19-lock": {
+    ...EMBEDDED,
+    run(cluster) {
+      cluster.node(A).stallDisk(200);
+      cluster.send({ op: "increment", key: KEY });
+      return cluster.increment();
+    },
+    withRule: "2",
+    withoutRule: "1",
+  },
+
+  "C19-durable": onStalledDisk({ op: "put", key: KEY, value: "1" }),
+
+  // Another process takes a shared store over.
+  "C19-retry": {
+    ...EMBEDDED,
+    run(cluster) {
+      const request = { op: "increment", key: KEY, operation: "once" };
+      const firstEpoch = cluster.world.coordinator?.epoch;
+      cluster.must(request);
+      reopen(cluster);
+      return resultOf(cluster.ask({ ...request, firstEpoch }));
+    },
+    withRule: "1",
+    withoutRule: "2",
+  },
+
+  "C19-recovered": {
+    ...EMBEDDED,
+    run(cluster) {
+      const deliver = cluster.drop(writes({ key: KEY }));
+      cluster.must(commitOf(LARGE));
+      const release = cluster.hold(step("list"));
+      reopen(cluster);
+      deliver();
+      const answer = cluster.send({ op: "put", key: KEY, value: "1", ifAbsent: true, timeoutMs: 30_000 });
+      cluster.world.runFor(100);
+      release();
+      return resultOf(answer());
+    },
+    withRule: "CONDITION_FAILED",
+    withoutRule: "ok",
+  },
+
+  // The holder of a lock commits after the lock has expired.
+  "C19-expired": {
+    ...EMBEDDED,
+    run(cluster) {
+      cluster.drop(expirySweep);
+      const { version } = cluster.put("holder", { ttlMs: 100 });
+      cluster.world.runFor(200);
+      return resultOf(cluster.ask({ ...commitOf("1", ["other"]), checks: [{ key: KEY, version }] }));
+    },
+    withRule: "CONDITION_FAILED",
+    withoutRule: "ok",
+  },
+
+  "C19-publish": {
+    ...EMBEDDED,
+    run(cluster) {
+      const watchers = watch(cluster);
+      cluster.world.runFor(2_000);
+      cluster.put("1");
+      cluster.world.runFor(2_000);
+      return judge(watchers, "1");
+    },
+    withRule: "up to date",
+    withoutRule: "stale",
   },
 };
