@@ -31,6 +31,7 @@ const DELAYED_BYTES_MAX = 16 * 1024 * 1024;
 
 interface Receiver {
   send(message: object): void;
+  pass?(message: object): boolean;
   flush?(): void;
 }
 
@@ -128,7 +129,8 @@ export class Clients {
   }
 
   send(client: ClientNumber, message: object): void {
-    this.#receivers.get(client)?.send(message);
+    const receiver = this.#receivers.get(client);
+    if (!(hasOnlyVersions(message) && receiver?.pass?.(message))) receiver?.send(message);
   }
 
   /** Clients in this process close themselves, when their requests are answered. */
@@ -201,6 +203,13 @@ export class Clients {
     this.#receivers.delete(client);
     this.#received(client, { type: "clientGone", client }, 0);
   }
+}
+
+/** Such an answer to writes shares no object with the core, and needs no backpressure. */
+function hasOnlyVersions(answer: object): boolean {
+  for (const name in answer)
+    if (name !== "id" && name !== "status" && name !== "version" && name !== "written") return false;
+  return true;
 }
 
 function isLarge(bytes: number): boolean {
