@@ -161,8 +161,10 @@ export function lifetimeOf({ expiresAt }: Pick<Content, "expiresAt">, time: numb
   return expiresAt === 0 ? undefined : { expiresAt, ttlMs: Math.max(1, expiresAt - Math.ceil(time)) };
 }
 
+type Conditional = Omit<RequestOf<"put">, "id"> | Omit<RequestOf<"delete">, "id">;
+
 /** The error, if a condition of the request does not hold. */
-export function unmetCondition(current: Current, request: RequestOf<"put" | "delete">): KvError | undefined {
+export function unmetCondition(current: Current, request: Conditional): KvError | undefined {
   const wanted = brokenCondition(current, request);
   if (wanted === undefined) return undefined;
   const { value, version } = current;
@@ -172,7 +174,7 @@ export function unmetCondition(current: Current, request: RequestOf<"put" | "del
 }
 
 /** Describes the condition of the request that is not met, if any. */
-function brokenCondition({ value, version }: Current, request: RequestOf<"put" | "delete">): string | undefined {
+function brokenCondition({ value, version }: Current, request: Conditional): string | undefined {
   const { ifVersion, ifValue } = request;
   if (request.op === "put" && request.ifAbsent === true && value !== null) return "be absent";
   if (request.op === "put" && request.ifPresent === true && value === null) return "have a value";
