@@ -66,7 +66,7 @@ async function runProgram(kv: KvClient, seed: number): Promise<string[]> {
 test(`a random program gets the same answers on both paths (seed ${SEED})`, async () => {
   const kv = await opened(":memory:");
   const fast = await runProgram(kv.prefix("fast/"), SEED);
-  simulateThresholds({ "coordinator/core/sequencer/one-batch.ts ONE_BATCH_BYTES_MAX": -1 });
+  simulateThresholds({ "coordinator/core/transactions/one-batch.ts ONE_BATCH_BYTES_MAX": -1 });
   onTestFinished(() => simulateThresholds());
   expect(fast).toEqual(await runProgram(kv.prefix("ordinary/"), SEED));
 });

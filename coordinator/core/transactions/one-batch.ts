@@ -6,7 +6,7 @@
 // the batch, and no answer can be lost. So nothing is sent again, and nothing is ever in doubt.
 import type { WriteOp } from "../../../shared/protocol/node-messages.ts";
 import type { Epoch, PublishedCommit } from "../epoch.ts";
-import { buildWrite } from "./replicate.ts";
+import { buildWrite } from "../sequencer/replicate.ts";
 
 /** Keys and values. A larger write reaches the node in lines, which have backpressure. */
 const ONE_BATCH_BYTES_MAX = 64 * 1024;
