@@ -15,6 +15,7 @@ import { until } from "../../../support/polling.ts";
 import { seededRandom } from "../../../support/random.ts";
 import { SEED } from "../../../support/seed.ts";
 import { Table } from "../../../../storage-node/engine/table/table.ts";
+import { GuardedTable } from "../../../../storage-node/engine/table/guarded-table.ts";
 
 const DAY_MS = 86_400_000;
 const PASSES = Number(process.env["PASSES"] ?? (LONG ? 20 : 2));
@@ -166,6 +167,22 @@ test("an intact table is checked once after two kills, and then takes checkpoint
   await passEnded();
   await harness.close();
   expect(existsSync(startsFile())).toBe(false);
+});
+
+test("an engine can be abandoned while a checkpoint waits for its frozen table", async () => {
+  await scrubbed({ ...LARGE, spaceRetryMs: 10 });
+  zeroPageOf(harness.directory, "later");
+  await harness.reopen();
+  const { engine } = harness;
+  await engine.verify();
+  const commit = vi.spyOn(GuardedTable.prototype, "commit");
+  onTestFinished(() => commit.mockRestore());
+  const checkpoint = engine.checkpoint();
+  await until("a retry of the checkpoint", () => commit.mock.calls.length > 1);
+  // A loop of retries without pauses would block the process, and so the test's timeout.
+  commit.mockClear().mockRejectedValue(new Error("the engine is closing"));
+  await Promise.all([engine.abandon(), checkpoint]);
+  expect(commit).not.toHaveBeenCalled();
 });
 
 test("damage to the stored findings neither invents nor hides any", async () => {
