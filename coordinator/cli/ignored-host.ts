@@ -43,13 +43,14 @@ async function isForeign({ host, seeds }: IgnoredHost, session: Session): Promis
   return !(await Promise.all(names.map(ipsOf))).some((others) => mayOverlap(ips, others));
 }
 
-/** Their addresses. Undefined without a leader, and for an application, which may not ask. */
+/** Their addresses. Undefined without a leader. An application may not ask for the status. */
 async function membersOf(session: Session): Promise<readonly string[] | undefined> {
   const limits = { timeoutMs: DEADLINE_MS_MAX }; // a busy leader is no reason to let the write pass
+  const { role, leader, others = [] } = session.hello;
+  if (role !== "leader" || leader === undefined) return undefined;
   try {
-    const { role, leader, standbys, nodes } = await session.call({ op: "status" }, undefined, limits);
-    if (role !== "leader" || leader === undefined) return undefined;
-    return [session.address, leader.address, ...standbys, ...nodes.map(({ address }) => address)];
+    const { members } = await session.call({ op: "holders" }, undefined, limits);
+    return [session.address, leader, ...others, ...members.map(({ address }) => address)];
   } catch (error) {
     if (error instanceof KvError) return undefined;
     throw error;

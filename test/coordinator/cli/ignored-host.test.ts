@@ -15,6 +15,7 @@ import { PATIENT } from "../../support/patient.ts";
 import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import { FakeCluster } from "../shell/fake-cluster.ts";
 import { runLines, type RunOptions, runWords } from "../shell/run-shell.ts";
+import { Team } from "../applications/team.ts";
 
 const REFUSAL = /--host staging is neither this machine nor a member .*; use --connect staging:7401/;
 const NAMES: Readonly<Record<string, string>> = {
@@ -66,9 +67,16 @@ describe("a host", () => {
     else await expect(check).resolves.toBeUndefined();
   });
 
+  test("is refused for an application, too", async () => {
+    const team = await Team.start({ hasAdminToken: true });
+    onTestFinished(() => team.close());
+    await using session = await openSession(team.address, { ...PATIENT, credentials: { token: team.tokens.blog } });
+    await expect(refuseForeignHost({ ...ignored, host: "other" }, session)).rejects.toThrow("is neither");
+  });
+
   test("is accepted if the cluster does not name its members", async () => {
     const session = new FakeCluster().session();
-    vi.spyOn(session, "call").mockRejectedValue(new KvError("FORBIDDEN", "status is for operators"));
+    vi.spyOn(session, "call").mockRejectedValue(new KvError("NOT_LEADER", "it has stepped down"));
     await expect(refuseForeignHost({ ...ignored, host: "other" }, session)).resolves.toBeUndefined();
   });
 });
