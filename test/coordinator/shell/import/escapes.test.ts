@@ -68,6 +68,12 @@ test.each([[[]], [["--json"]], [["--dry-run"]]])("other backslashes get one warn
   expect(errors).toMatch(/^Warning: .*table:3: .*--escapes.*\n$/);
 });
 
+test("quotes around a value get the warning, because COPY would mean them as text", async () => {
+  const { errors, values } = await imported(`${HEADER}a\t["1"]\nb\t"etag"\n`);
+  expect(values).toEqual({ a: '["1"]', b: "etag" });
+  expect(errors).toMatch(/^Warning: .*table:3: quotes .*--escapes.*\n$/);
+});
+
 test("standard input gets the warning, too", async () => {
   const input = Readable.from([Buffer.from(`${HEADER}a\t\\N\n`)]);
   expect((await runWords(["import", "-", "--dry-run"], { input })).errors).toMatch(/input:2: .*--escapes/);
