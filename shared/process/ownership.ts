@@ -140,7 +140,8 @@ export function chownAdvice(file: string, directory?: string): string | undefine
     // Never recursive for an unknown folder, because a mistyped path may be /var/lib.
     const command = `sudo chown ${store === undefined ? "" : "-R "}${userId()}:${process.getegid?.()}`;
     const target = shellWord(attempt(() => realpathSync(store ?? denied)) ?? denied);
-    const who = uid === ROOT ? "root. Type" : `the user with id ${uid}. Run this as that user, or type`;
+    const asOwner = `Run this with \`sudo -u '#${uid}'\`. If that user should lose the store, type`;
+    const who = uid === ROOT ? "root. Type" : `the user with id ${uid}. ${asOwner}`;
     return `${denied} belongs to ${who} \`${command} ${target}\``;
   }
   return undefined;

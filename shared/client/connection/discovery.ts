@@ -62,7 +62,7 @@ function obstacleText({ message, details: { reason } }: KvError, store: string):
   if (!existsSync(store))
     return `there is no store in ${directory}. Name the directory that your application opens, and start it first`;
   const serve = `While it is stopped, \`npx holdfast up ${shellWord(directory)}\` serves the store`;
-  return `no running process shares the store. Start the application, with { shared: true } in its open(). ${serve}`;
+  return `no running process shares the store. Start the application, with { shared: true } in its open(), or read its errors if it runs. ${serve}`;
 }
 
 function problemOf(seeds: readonly string[]): string | undefined {
