@@ -11,6 +11,7 @@ import { longTest } from "../../support/long.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
 import { runApplication } from "./applications.ts";
+import { flipBitIn } from "../../support/engine/table-damage.ts";
 
 useOwnFolders();
 afterEach(() => void vi.restoreAllMocks());
@@ -35,9 +36,10 @@ async function fillTable(): Promise<void> {
 test("open, reads and writes do not wait for the check, but close does", async () => {
   await fillTable();
   let isHeld = true;
-  vi.spyOn(TableCheck.prototype, "slot").mockImplementationOnce(function* () {
+  // Only the pass has a cursor. A read checks its own slot without one.
+  vi.spyOn(TableCheck.prototype, "slot").mockImplementation(function* (_slot, cursor) {
     for (;;) {
-      if (!isHeld) return [];
+      if (!isHeld || !cursor) return [];
       yield;
     }
   });
@@ -47,6 +49,17 @@ test("open, reads and writes do not wait for the check, but close does", async (
   isHeld = false;
   await kv.close();
   expect(hasChecked()).toBe(true);
+});
+
+test.each([4_000, 6_000])("a damaged key in a partition of %i never reads as absent", async (length) => {
+  const filled = await opened();
+  await filled.putMany(Array.from({ length }, (_, n) => [`p~${n}.`, "value"] as const));
+  await filled.close();
+  await fillTable();
+  flipBitIn(node(), "p~999.");
+  vi.spyOn(process, "emitWarning").mockReturnValue();
+  await using kv = await opened();
+  await expect(kv.get("p~999.")).rejects.toMatchObject({ code: "DAMAGED" });
 });
 
 test("a program that ends without close finishes the check, and the checkpoint that is due", async () => {
