@@ -162,6 +162,22 @@ longTest("many opens and closes leak no descriptors, threads, timers or memory",
   expect(Number(after?.bytes) - Number(before?.bytes)).toBeLessThan(8e6);
 });
 
+test("the store does not keep the large text from which a value was cut", async () => {
+  const output = await runApplication(
+    `const kv = await open();
+     const usedBytes = () => (gc(), process.memoryUsage().heapUsed);
+     const before = usedBytes();
+     for (let n = 0; n < 100; n++) {
+       const value = (n + "x".repeat(500_000)).slice(0, 40);
+       await kv.delete("key" + n); // the leader caches the key from now on
+       await (n % 2 === 0 ? kv.put("key" + n, value) : kv.atomic().put("key" + n, value).commit());
+     }
+     console.log(usedBytes() - before);`,
+    ["sh", "-c", 'exec "$0" --expose-gc "$@"'],
+  );
+  expect(Number(output)).toBeLessThan(15e6);
+});
+
 longTest("a worker thread can open a store, unless another thread has", async () => {
   const output = await runApplication(
     `import { once } from "node:events";
