@@ -1,5 +1,6 @@
 // Scripted scenarios for the leader of an embedded store (C18), and for its ways to write.
 import { ALONE_BEAT_MS } from "../../../coordinator/core/alone.ts";
+import { scanLocally } from "../../../coordinator/embedded/local-scan.ts";
 import { ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
 import type { Message } from "../world/network.ts";
 import {
@@ -136,6 +137,24 @@ export const ALONE_SCRIPTS: Scripts = {
     },
     withRule: "CONDITION_FAILED",
     withoutRule: "ok",
+  },
+
+  Q4: {
+    ...EMBEDDED,
+    run(cluster) {
+      cluster.drop(writes({ key: "p~1" }));
+      cluster.must({
+        op: "atomic",
+        changes: [
+          { op: "put", key: "p~1", value: "1" },
+          { op: "put", key: KEY, value: LARGE },
+        ],
+      });
+      const { ownNode, timers } = cluster.world;
+      return scanLocally(ownNode!.alone, { op: "scan", prefix: "p~" }, timers.now)?.keys ?? "asks the leader";
+    },
+    withRule: "asks the leader",
+    withoutRule: [],
   },
 
   "T15-cache": {
