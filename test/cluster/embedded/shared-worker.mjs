@@ -33,7 +33,7 @@ const WRITES = {
   },
   // Only a lock that was held all along can be released.
   lock: async () => {
-    const lock = await kv.lock("turn", { ttlMs: 2_000, waitMs: 500 });
+    const lock = await kv.lock("turn", { ttlMs: 2_000, waitMs: 500 }).catch(failIfLate);
     const [from, to] = [await kv.increment("ticks"), await kv.increment("ticks")];
     await lock.release();
     return { token: String(lock.fencingToken), from: from.value, to: to.value };
@@ -44,6 +44,12 @@ const PAUSE_MS = { count: 80, message: 300, job: 500, lock: 500 };
 let ending = "";
 for (const signal of ["SIGTERM", "SIGINT"]) process.on(signal, () => (ending = signal));
 parentPort?.on("message", (signal) => (ending = signal)).unref();
+
+/** A slow handover or a stall can outlast the lease. That TIMEOUT follows a confirmed write. */
+function failIfLate(error) {
+  const isLate = error.code === "TIMEOUT" && error.message.includes("longer than ttlMs");
+  throw isLate ? Object.assign(new Error(error.message), { outcome: "failed" }) : error;
+}
 
 function print(line) {
   writeSync(1, `${JSON.stringify({ ...line, at: Date.now() })}\n`);
