@@ -81,7 +81,8 @@ test.runIf(traceable)("the new directories and each write are synced before the 
      const confirmed = fs.openSync("confirmed", "a");
      const put = (key) => kv.put(key, "value").then(() => fs.writeSync(confirmed, key));
      for (let round = 0; round < 10; round++) await Promise.all([0, 1, 2].map((one) => put("traced:" + round + one)));`,
-    straceInto(trace).map((argument) => (argument === "1000000" ? "4096" : argument)),
+    // A put can share its batch with the records of the start, which take 12 KB.
+    straceInto(trace).map((argument) => (argument === "1000000" ? "65536" : argument)),
   );
   const isConfirmation = ({ name, on }: SystemCall): boolean => name === "write" && on.endsWith("/confirmed");
   const calls = await soon(() => {
