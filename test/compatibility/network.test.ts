@@ -15,6 +15,7 @@ const UNCOUNTED = [
   /^(?:Entry|KvError|TestCluster)\./,
   /\.(?:nodejs|Symbol)\./,
   /^LiveMap\.(?:ageMs|close|entries|error|forEach|get|keys|onChange|size|values)$/,
+  /^Scan\.(?:return|throw)$/,
   /^Transaction\.(?:add|commit|delete|increment|put)$/,
   /^(?:Watch|StreamReader)\.(?:close|cursor|lastId)$/,
   /^(?:KvClient\.isReachable|Lock\.signal|KeyvStore\.capabilities|SessionStore\.createSession)$/,

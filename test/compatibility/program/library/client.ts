@@ -175,6 +175,14 @@ async function useScans(kv: KvClient): Promise<void> {
   await ask("scan", async () => (await all(kv.scan())).sort());
   await ask("scan of a range", () => all(kv.scan({ prefix, from: "b", to: "d", pageKeys: 1, ...TIME_LIMITS })));
   await ask("scan in reverse", () => all(kv.scan({ prefix, reverse: true, limit: 2, values: true })));
+  await ask("scan that is ended early", async () => {
+    const scan = kv.scan({ prefix });
+    return [await scan.next(), await scan.return(), await scan.next()];
+  });
+  await ask("scan that is ended with an error", async () => {
+    const scan = kv.scan({ prefix });
+    return [await scan.next(), await scan.throw(new RangeError("enough")).catch(String), await scan.next()];
+  });
   await ask("scan in reverse of no partition", () => all(kv.scan({ reverse: true })));
   await ask("scanPage", async () => {
     const first = await kv.scanPage({ prefix, pageKeys: 3, values: true });
