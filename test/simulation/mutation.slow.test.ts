@@ -1,4 +1,4 @@
-// Mutation testing: switches each rule of test/protocol-rules.md off, and expects the simulator to
+// Mutation testing: switches each rule of docs/protocol-rules.md off, and expects the simulator to
 // notice, in a scripted scenario or in random runs. mutants/table.ts plants the bugs, and
 // scenarios/planted-bugs.ts says how each one is found.
 //

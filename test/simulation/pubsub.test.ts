@@ -1,4 +1,4 @@
-// How pub/sub behaves in time, with the figures of test/protocol-rules.md. scripts/pubsub.ts
+// How pub/sub behaves in time, with the figures of docs/protocol-rules.md. scripts/pubsub.ts
 // switches its rules off.
 import { expect, test } from "vitest";
 import type { CoordinatorEvent } from "../../coordinator/core/coordinator.ts";

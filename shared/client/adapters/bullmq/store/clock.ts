@@ -1,4 +1,4 @@
-// The cluster's time (E2 in test/protocol-rules.md), and the backend's only source of the date.
+// The cluster's time (E2 in docs/protocol-rules.md), and the backend's only source of the date.
 // Locks, delays, deduplication, rate limits and retention read it: as `tx.nowMs` in a mutation, and
 // as `queue.clock.nowMs()` elsewhere. Every stored time is by this clock.
 //
