@@ -176,6 +176,20 @@ export const STREAM_TTL_MS_DEFAULT = 24 * 3_600_000;
 export const STREAM_WAITING_ADDS_MAX = 16_384;
 export const STREAM_WAITING_BYTES_MAX = 128 * 1024 * 1024;
 
+/** The name of a collection, or of a tenant, as `key` encodes it. */
+export const COLLECTION_NAME_BYTES_MAX = 256;
+/** Stored indexes of a collection, including those that only other code declares. */
+export const COLLECTION_INDEXES_MAX = 32;
+export const INDEX_NAME_CHARS_MAX = 32;
+export const INDEX_FIELDS_MAX = 5;
+/** Index entries of one record. */
+export const RECORD_ENTRIES_MAX = 50;
+/** Records in a page of `list`. */
+export const LIST_LIMIT_DEFAULT = 20;
+export const LIST_LIMIT_MAX = 500;
+/** What `check` and `repair` return. */
+export const COLLECTION_PROBLEMS_MAX = 1_000;
+
 export const SCAN_LIMIT_DEFAULT = 100;
 export const SCAN_LIMIT_MAX: number = 1_000;
 /** Scan pages that a leader builds concurrently. Further ones are queued. */
@@ -270,6 +284,7 @@ assert(LEASE_MS < ELECTION_TIMEOUT_MS_MIN, "a lease expires before voters suppor
 assert(OPERATIONS_REMEMBERED_MS + DEADLINE_MS_MAX < TOMBSTONE_GC_AFTER_MS, "tombstones outlive retries");
 assert(IN_FLIGHT_MAX < OPERATIONS_REMEMBERED_MAX / 2, "operations in flight fit into one generation of outcomes");
 assert(ATOMIC_CHECKED_KEYS_MAX <= ATOMIC_CHANGES_MAX, "the list of checks has room for every checked key");
+assert(2 * RECORD_ENTRIES_MAX < ATOMIC_KEYS_MAX, "one commit can replace a record and all its entries");
 assert(PAGE_BYTES < BATCH_LINE_BYTES, "a page fits in a line");
 assert(SETTLE_MS_MAX < HOLD_MS_MAX, "settling ends before the hold does");
 assert(BATCH_LINE_BYTES <= lineBytesMax(VALUE_BYTES_MAX_DEFAULT), "a batch line is a legal line");

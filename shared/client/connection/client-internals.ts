@@ -10,3 +10,12 @@ export interface ClientInternals {
 
 /** By client. */
 export const CLIENT_INTERNALS = new WeakMap<object, ClientInternals>();
+
+/** Why a key of one client is not that key of the other, as far as is known. */
+export function mismatchOf(...clients: [object | undefined, object | undefined]): "cluster" | "prefix" | undefined {
+  const [one, other] = clients.map((client) => client && CLIENT_INTERNALS.get(client));
+  if (!one || !other) return undefined;
+  const [cluster, otherCluster] = [one.finder.cluster, other.finder.cluster];
+  if (cluster && otherCluster && cluster !== otherCluster) return "cluster";
+  return one.prefix === other.prefix ? undefined : "prefix";
+}

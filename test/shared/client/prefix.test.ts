@@ -74,6 +74,16 @@ const CLIENT: Uses<KvClient> = {
         .then(() => it.stream("k").add(2)),
     { id: 1 },
   ],
+  collection: [
+    async (it) => {
+      const validate = (value: unknown) => ({ value: value as { id: string } });
+      const records = it.collection("k", { schema: { "~standard": { version: 1, validate } }, indexes: { all: {} } });
+      await records.prepare();
+      await records.put({ id: "1" });
+      return (await records.list("all", {})).items;
+    },
+    [{ id: "1" }],
+  ],
   count: [(it) => it.count(), "BAD_REQUEST undefined"],
   prefix: [(it) => it.prefix("k:").put("2", "1"), written],
   isReachable: [(it) => it.isReachable, true],

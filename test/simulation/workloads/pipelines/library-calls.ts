@@ -50,6 +50,7 @@ type OtherMember =
   | "live"
   | "lock"
   | "stream"
+  | "collection"
   | "close"
   | "isReachable";
 /** `send` combines `prefix` with all others. A new method is a type error until it is listed. */

@@ -1,0 +1,108 @@
+// Validates the arguments of a collection's methods. Each function throws a KvError BAD_REQUEST.
+import { badRequest, KvError } from "../../errors.ts";
+import { type Fields, isObject } from "../../json.ts";
+import { COLLECTION_NAME_BYTES_MAX, LIST_LIMIT_MAX } from "../../limits.ts";
+import { quotedKey } from "../../text.ts";
+import { encodeText } from "../key-parts.ts";
+import { checkOptions, checkText, type CommitOptions, kindOf, NO_OPTIONS } from "../options.ts";
+import type { DeclaredIndex } from "./format.ts";
+import type { ListOptions, RecordWriteOptions, UpkeepOptions } from "./types.ts";
+
+const LIMITS = ["timeoutMs", "signal"];
+const RECORD = ["tx", ...LIMITS];
+const WRITE = ["ttlMs", "expiresAt", ...RECORD];
+const RANGE = ["from", "to", ...LIMITS];
+const UPKEEP = ["onProgress", ...LIMITS];
+
+const OPTIONS = {
+  get: RECORD,
+  getMany: RECORD,
+  find: RECORD,
+  insert: WRITE,
+  put: WRITE,
+  update: WRITE,
+  delete: RECORD,
+  list: ["limit", "after", "reverse", ...RANGE],
+  iterate: ["after", "reverse", ...RANGE],
+  count: RANGE,
+  all: LIMITS,
+  clear: UPKEEP,
+  prepare: UPKEEP,
+  prune: UPKEEP,
+  rewrite: UPKEEP,
+  check: UPKEEP,
+  repair: UPKEEP,
+} as const;
+
+const TYPES = { after: "string", reverse: "boolean", limit: "number", onProgress: "function" } as const;
+
+export function checkCall(
+  method: keyof typeof OPTIONS,
+  options: RecordWriteOptions & ListOptions & UpkeepOptions,
+): void {
+  if (options === NO_OPTIONS) return;
+  const given = fieldsOf(`the options of ${method}`, options, OPTIONS[method]);
+  for (const [name, type] of Object.entries(TYPES))
+    if (given[name] !== undefined && typeof given[name] !== type)
+      throw badRequest(`${name} must be a ${type} or undefined, not ${kindOf(given[name])}`);
+  const { limit = 1, tx, timeoutMs, signal, ttlMs, expiresAt } = options;
+  checkOptions("expire", { timeoutMs, ttlMs, expiresAt });
+  if (!Number.isInteger(limit) || limit < 1 || limit > LIST_LIMIT_MAX)
+    throw badRequest(`limit must be a whole number from 1 to ${LIST_LIMIT_MAX}, not ${limit}: use iterate for more`);
+  if (signal !== undefined && !(isObject(signal) && "aborted" in signal))
+    throw badRequest("signal must be an AbortSignal: pass controller.signal");
+  if (tx !== undefined && (timeoutMs ?? signal) !== undefined)
+    throw badRequest("a call with tx has the timeoutMs and the signal of its transaction: pass them to kv.transaction");
+}
+
+/** The options that are passed on to each request. */
+export function limitsOf({ timeoutMs, signal }: CommitOptions): CommitOptions {
+  return { timeoutMs, signal };
+}
+
+/** @param names The only fields that it may have. Default: any. */
+export function fieldsOf(what: string, given: unknown, names?: readonly string[]): Fields {
+  if (!isObject(given) || Array.isArray(given)) {
+    const shape = names ? ` such as { ${names.join(", ")} }` : "";
+    throw badRequest(`${what} must be an object${shape}, not ${Array.isArray(given) ? "an array" : kindOf(given)}`);
+  }
+  const fields = given as Fields;
+  if (typeof fields["then"] === "function") throw badRequest(`${what} must not be a promise: await its work first`);
+  // `insert(value, tx)` would otherwise commit outside the transaction.
+  if (typeof fields["commit"] === "function") throw badRequest(`${what} must not be a transaction: pass { tx }`);
+  const unknown = names && Object.keys(fields).find((name) => !names.includes(name));
+  if (unknown === undefined) return fields;
+  throw badRequest(`${what} cannot have ${quotedKey(unknown)}, only { ${names?.join(", ")} }`);
+}
+
+/** @throws KvError also TOO_LARGE */
+export function checkName(of: string, name: unknown): void {
+  if (typeof name !== "string" || name === "") throw badRequest(`the name of ${of} must be text that is not empty`);
+  checkText(name, `the name of ${of}`);
+  if (Buffer.byteLength(encodeText(name)) <= COLLECTION_NAME_BYTES_MAX) return;
+  throw new KvError("TOO_LARGE", `the name of ${of} takes more than ${COLLECTION_NAME_BYTES_MAX} bytes: shorten it`);
+}
+
+export function checkId(id: unknown): asserts id is string {
+  if (typeof id !== "string") throw badRequest(`the id of a record must be a string, not ${kindOf(id)}`);
+  checkText(id, "the id");
+}
+
+/** A value of an indexed field, as JSON stores it. */
+export function scalarOf(what: string, given: unknown): unknown {
+  if (given === null) return null;
+  const value = (given as { toJSON?: () => unknown } | undefined)?.toJSON?.() ?? given;
+  if (typeof value === "string" || typeof value === "boolean" || Number.isFinite(value)) return value;
+  throw badRequest(`${what} must be one value: text, a finite number, a boolean or a valid Date`);
+}
+
+/** The values that select a group of an index, as JSON stores them. */
+export function whereOf({ name, by }: DeclaredIndex, where: unknown): Fields {
+  const names = by.map(({ field }) => field);
+  const given = fieldsOf(`the values for the index ${name}`, where, names);
+  // `undefined` is more often a mistake than a wish for the records without a value.
+  const missing = names.find((field) => given[field] === undefined);
+  if (missing !== undefined)
+    throw badRequest(`the index ${name} needs a value for ${missing}: pass null for the records that have none`);
+  return Object.fromEntries(names.map((field) => [field, scalarOf(field, given[field])]));
+}

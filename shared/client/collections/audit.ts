@@ -1,0 +1,132 @@
+// Compares records with their index entries, for `check`, `repair` and the build of an index.
+//
+// A concurrent write can mislead the reads, so a commit confirms each finding. A key without one
+// needs no commit, and locks nothing: later writes keep it right.
+import { isDeepStrictEqual } from "node:util";
+import { KvError } from "../../errors.ts";
+import { fieldsIn } from "../../json.ts";
+import { COLLECTION_PROBLEMS_MAX } from "../../limits.ts";
+import { quotedKey } from "../../text.ts";
+import { toJson } from "../json.ts";
+import type { CommitOptions } from "../options.ts";
+import { Transaction } from "../transaction.ts";
+import { limitsOf } from "./arguments.ts";
+import type { Seen } from "./definition.ts";
+import { entriesOf, type EntryKey, type RecordKey, type StoredIndex } from "./format.ts";
+import { decode, invalid } from "./record-codec.ts";
+import type { Store } from "./store.ts";
+import type { CollectionProblem, UpkeepOptions } from "./types.ts";
+import { isSameExpiry, TransactionView, type Value, type View } from "./views.ts";
+import { locate, optimistically, patiently, walk } from "./walk.ts";
+
+interface Finding {
+  readonly problem: CollectionProblem;
+  /** The write that mends it. */
+  readonly mend?: readonly [key: string, value: Value | undefined];
+  /** What the application has to do, if no write mends it. */
+  readonly error?: KvError;
+}
+
+export type Mode = "check" | "repair";
+type Examination = (view: View) => Promise<Finding[]>;
+
+export async function audit(
+  store: Store,
+  prefix: string,
+  mode: Mode,
+  options: UpkeepOptions,
+): Promise<CollectionProblem[]> {
+  await patiently(options, () => optimistically(options, () => store.definition.checkCopies(limitsOf(options))));
+  const problems: CollectionProblem[] = [];
+  const report = async (examine: Examination): Promise<void> => {
+    for (const { problem } of await confirmed(store, mode, options, examine))
+      if (problems.length < COLLECTION_PROBLEMS_MAX) problems.push(problem);
+  };
+  await walk(store, options, {
+    prefix,
+    onRecord: (at) => report((view) => examineRecord(store, view, at, ({ ready }) => ready)),
+    onEntry: (entry) => report((view) => examineEntry(store, view, entry)),
+  });
+  return problems;
+}
+
+/** @throws KvError CONDITION_FAILED, INVALID_VALUE or TOO_LARGE if the record cannot be indexed */
+export async function indexRecord(
+  store: Store,
+  at: RecordKey,
+  numbers: readonly number[],
+  limits: CommitOptions,
+): Promise<void> {
+  const examine: Examination = (view) => examineRecord(store, view, at, ({ number }) => numbers.includes(number));
+  for (const { error } of await confirmed(store, "repair", limits, examine)) if (error) throw error;
+}
+
+function confirmed(store: Store, mode: Mode, limits: CommitOptions, examine: Examination): Promise<Finding[]> {
+  return optimistically(limits, async () => {
+    const tx = new Transaction(store.client, limitsOf(limits));
+    const view = new TransactionView(tx, store.takeCopy());
+    const findings = await examine(view);
+    if (mode === "repair") for (const { mend } of findings) if (mend) view.set(...mend);
+    if (findings.length > 0) await tx.commit();
+    return findings;
+  });
+}
+
+async function examineEntry(store: Store, view: View, entry: EntryKey): Promise<Finding[]> {
+  const { key, scope, indexNumber } = entry;
+  const [{ definition }, value] = await Promise.all([store.definition.read(view), view.get(key)]);
+  if (!value) return [];
+  const index = definition.indexes.find(({ number }) => number === indexNumber);
+  const [owner] = index ? await store.ownersOf(view, scope, index, [{ key, id: value.text }]) : [];
+  return owner ? [] : [{ problem: { kind: "stray", ...locate(store, entry) }, mend: [key, undefined] }];
+}
+
+async function examineRecord(
+  store: Store,
+  view: View,
+  at: RecordKey,
+  isDue: (index: StoredIndex) => boolean,
+): Promise<Finding[]> {
+  const [seen, record] = await Promise.all([store.definition.read(view), view.get(at.key)]);
+  if (!record) return [];
+  const entries = entriesOf(at, fieldsIn(record.text), seen.definition.indexes);
+  const tooLarge = refusalOf(store, at, () => store.checkSize(at, entries));
+  if (tooLarge.length > 0) return tooLarge;
+  const findings = refusalOf(store, at, () => checkIndexedFields(store, seen, at, record.text));
+  const due = [...entries].filter(([, index]) => isDue(index));
+  const found = await Promise.all(due.map(([key, index]) => store.readEntry(view, at, key, index)));
+  for (const { key, index, value, rival } of found) {
+    if (value?.text === at.id && isSameExpiry(value.expiry, record.expiry)) continue;
+    const named = { ...locate(store, at), index: index.name };
+    if (rival) findings.push({ problem: { kind: "duplicate", ...named }, error: duplicates(at, rival, index) });
+    else findings.push({ problem: { kind: "missing", ...named }, mend: [key, { text: at.id, expiry: record.expiry }] });
+  }
+  return findings;
+}
+
+function refusalOf(store: Store, at: RecordKey, check: () => void): Finding[] {
+  try {
+    check();
+    return [];
+  } catch (error) {
+    if (!(error instanceof KvError)) throw error;
+    return [{ problem: { kind: "invalid", ...locate(store, at) }, error }];
+  }
+}
+
+/** If the schema supplies or changes an indexed field, a list lacks a record that seems to match. */
+function checkIndexedFields(store: Store, { own }: Seen, at: RecordKey, text: string): void {
+  const asRead = toJson(at.key, decode(store.declaration.schema, at, text));
+  if (asRead === text) return;
+  const [read, stored] = [fieldsIn(asRead), fieldsIn(text)];
+  for (const index of own.values()) {
+    if (isDeepStrictEqual(entriesOf(at, read, [index]), entriesOf(at, stored, [index]))) continue;
+    const advice = "repeat the schema's default in the index, or call rewrite()";
+    throw invalid(at.key, `is not stored as the schema reads it, in a field of the index ${index.name}: ${advice}`);
+  }
+}
+
+function duplicates(one: RecordKey, other: RecordKey, { name }: StoredIndex): KvError {
+  const text = `the records ${quotedKey(one.key)} and ${quotedKey(other.key)} have the same ${name}, which is unique`;
+  return new KvError("CONDITION_FAILED", `${text}: change or delete one, and call prepare() again`, { index: name });
+}

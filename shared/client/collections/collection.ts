@@ -1,0 +1,209 @@
+// `kv.collection`: records with a schema, unique and sorted indexes, and tenants. It is built from
+// gets, scans and transactions, so the servers know nothing of it.
+//
+// This file has the methods, on untyped records. types.ts documents them, with their public types.
+import { badRequest } from "../../errors.ts";
+import type { Fields } from "../../json.ts";
+import { SCAN_LIMIT_DEFAULT } from "../../limits.ts";
+import { type CommitOptions, NO_OPTIONS } from "../options.ts";
+import { checkCall, checkId, checkName, fieldsOf, limitsOf } from "./arguments.ts";
+import { audit, type Mode } from "./audit.ts";
+import type { Client } from "./client.ts";
+import { declarationOf } from "./declaration.ts";
+import { parseKey, type RecordKey, recordKey, recordPrefix, scopeOf } from "./format.ts";
+import { newId } from "./ids.ts";
+import { Queries } from "./queries.ts";
+import { decode, encode, encodePatch } from "./record-codec.ts";
+import { Store, type StoredRecord } from "./store.ts";
+import type {
+  CollectionProblem,
+  ListOptions,
+  RangeOptions,
+  RecordOptions,
+  RecordPage,
+  RecordWriteOptions,
+  UpkeepOptions,
+} from "./types.ts";
+import { clear, prepare, prune, rewrite } from "./upkeep.ts";
+import { type Expiry, textOf } from "./views.ts";
+import { duplicate, writeRecord } from "./write.ts";
+
+/** The methods that only the whole collection has. */
+interface Upkeep {
+  tenant(name: string): TenantRecords;
+  prepare(options?: UpkeepOptions): Promise<void>;
+  prune(options?: UpkeepOptions): Promise<void>;
+  rewrite(options?: UpkeepOptions): Promise<void>;
+}
+
+/** @throws KvError BAD_REQUEST, TOO_LARGE */
+export function createCollection(client: Client, name: string, declared: unknown): TenantRecords & Upkeep {
+  const store = new Store(client, declarationOf(name, declared));
+  const queries = new Queries(store);
+  const checked =
+    (method: keyof Omit<Upkeep, "tenant">, run: typeof prepare): Upkeep["prepare"] =>
+    async (options = NO_OPTIONS) => {
+      checkCall(method, options);
+      await run(store, options);
+    };
+  return Object.assign(new TenantRecords(store, queries, undefined), {
+    tenant(tenant: string): TenantRecords {
+      checkName("a tenant", tenant);
+      return new TenantRecords(store, queries, tenant);
+    },
+    prepare: checked("prepare", prepare),
+    prune: checked("prune", prune),
+    rewrite: checked("rewrite", rewrite),
+  });
+}
+
+/** The records of one tenant, or those without a tenant. */
+class TenantRecords {
+  readonly #store: Store;
+  readonly #queries: Queries;
+  readonly #scope: string;
+  /** Without a tenant, `check` and `repair` cover all tenants. */
+  readonly #audited: string;
+
+  constructor(store: Store, queries: Queries, tenant: string | undefined) {
+    this.#store = store;
+    this.#queries = queries;
+    this.#scope = scopeOf(store.root, tenant);
+    this.#audited = tenant === undefined ? store.root : this.#scope;
+  }
+
+  async get(id: string, options: RecordOptions = NO_OPTIONS): Promise<Fields | null> {
+    checkCall("get", options);
+    return (await this.#get([this.#at(id)], options))[0] ?? null;
+  }
+
+  async getMany(ids: readonly string[], options: RecordOptions = NO_OPTIONS): Promise<(Fields | null)[]> {
+    checkCall("getMany", options);
+    if (!Array.isArray(ids)) throw badRequest("getMany needs an array of ids");
+    return await this.#get(
+      Array.from(ids, (id) => this.#at(id)),
+      options,
+    );
+  }
+
+  async #get(records: readonly RecordKey[], options: RecordOptions): Promise<(Fields | null)[]> {
+    const values = await this.#store.read(options, (view) => this.#store.readRecords(view, records));
+    return records.map((at, place) => (values[place] ? this.#decode({ at, text: values[place].text }) : null));
+  }
+
+  async find(name: string, where: unknown, options: RecordOptions = NO_OPTIONS): Promise<Fields | null> {
+    checkCall("find", options);
+    const found = await this.#store.read(options, (view) =>
+      this.#queries.find(view, { scope: this.#scope, name, where }),
+    );
+    return found ? this.#decode(found) : null;
+  }
+
+  async insert(value: unknown, options: RecordWriteOptions = NO_OPTIONS): Promise<Fields> {
+    checkCall("insert", options);
+    const { id = newId(), ...fields } = fieldsOf("a record", value);
+    const at = this.#at(id);
+    const { text, record } = encode(this.#store.declaration.schema, at, { id, ...fields });
+    await writeRecord(this.#store, at, options, (before) => {
+      if (before) throw duplicate(this.#store, "id");
+      return { text, expiry: expiryOf(options) };
+    });
+    return record;
+  }
+
+  async put(value: unknown, options: RecordWriteOptions = NO_OPTIONS): Promise<Fields> {
+    checkCall("put", options);
+    const fields = fieldsOf("a record", value);
+    const at = this.#at(fields["id"]);
+    const { text, record } = encode(this.#store.declaration.schema, at, fields);
+    await writeRecord(this.#store, at, options, () => ({ text, expiry: expiryOf(options) }));
+    return record;
+  }
+
+  async update(id: string, patch: unknown, options: RecordWriteOptions = NO_OPTIONS): Promise<Fields | null> {
+    checkCall("update", options);
+    const at = this.#at(id);
+    const given = typeof patch === "function" ? undefined : { ...fieldsOf("a patch", patch) };
+    const computed = (text: string): Fields =>
+      fieldsOf("the result of update's function", (patch as (record: Fields) => unknown)(this.#decode({ at, text })));
+    const { after } = await writeRecord(this.#store, at, options, (before) => {
+      if (!before) return undefined;
+      const patched = encodePatch(this.#store.declaration.schema, at, before.text, given ?? computed(before.text));
+      return { ...patched, expiry: expiryOf(options, before.expiry) };
+    });
+    return after?.record ?? null;
+  }
+
+  async delete(id: string, options: RecordOptions = NO_OPTIONS): Promise<{ readonly found: boolean }> {
+    checkCall("delete", options);
+    const { before } = await writeRecord(this.#store, this.#at(id), options, () => undefined);
+    return { found: before !== undefined };
+  }
+
+  async list(name: string, where: unknown, options: ListOptions = NO_OPTIONS): Promise<RecordPage<Fields>> {
+    checkCall("list", options);
+    const { items, next } = await this.#queries.list({ scope: this.#scope, name, where }, options);
+    return { items: items.map((item) => this.#decode(item)), next };
+  }
+
+  async *iterate(
+    name: string,
+    where: unknown,
+    options: ListOptions = NO_OPTIONS,
+  ): AsyncGenerator<Fields, void, undefined> {
+    checkCall("iterate", options);
+    let { after } = options;
+    do {
+      const page = await this.list(name, where, { ...options, after, limit: SCAN_LIMIT_DEFAULT });
+      yield* page.items;
+      after = page.next;
+    } while (after !== undefined);
+  }
+
+  async count(name: string, where: unknown, options: RangeOptions = NO_OPTIONS): Promise<number> {
+    checkCall("count", options);
+    return await this.#queries.count({ scope: this.#scope, name, where }, options);
+  }
+
+  async *all(options: CommitOptions = NO_OPTIONS): AsyncGenerator<Fields, void, undefined> {
+    checkCall("all", options);
+    const { client, root } = this.#store;
+    for await (const entry of client.scan({ prefix: recordPrefix(this.#scope), values: true, ...limitsOf(options) })) {
+      const at = parseKey(root, entry.key);
+      if (at && "id" in at) yield this.#decode({ at, text: textOf(entry) });
+    }
+  }
+
+  async clear(options: UpkeepOptions = NO_OPTIONS): Promise<void> {
+    checkCall("clear", options);
+    await clear(this.#store, this.#scope, options);
+  }
+
+  check(options: UpkeepOptions = NO_OPTIONS): Promise<CollectionProblem[]> {
+    return this.#audit("check", options);
+  }
+
+  repair(options: UpkeepOptions = NO_OPTIONS): Promise<CollectionProblem[]> {
+    return this.#audit("repair", options);
+  }
+
+  async #audit(mode: Mode, options: UpkeepOptions): Promise<CollectionProblem[]> {
+    checkCall(mode, options);
+    return await audit(this.#store, this.#audited, mode, options);
+  }
+
+  #at(id: unknown): RecordKey {
+    checkId(id);
+    return recordKey(this.#scope, id);
+  }
+
+  #decode({ at, text }: StoredRecord): Fields {
+    return decode(this.#store.declaration.schema, at, text);
+  }
+}
+
+function expiryOf({ ttlMs, expiresAt }: RecordWriteOptions, otherwise: Expiry = {}): Expiry {
+  if (expiresAt) return { expiresAt };
+  if (ttlMs === undefined) return otherwise;
+  return ttlMs === null ? {} : { ttlMs };
+}

@@ -1,0 +1,158 @@
+// Reads and changes the stored definition of a collection: its indexes, and their states.
+//
+// Every write reads one copy in its transaction, and a change replaces all copies in one commit.
+// After that commit, no write that has seen the old definition can commit. So, unlike in F1 (Rae et
+// al. 2013), an online change needs neither leases nor a delete-only state.
+import { KvError } from "../../errors.ts";
+import { fieldsIn } from "../../json.ts";
+import { quotedKey } from "../../text.ts";
+import type { CommitOptions } from "../options.ts";
+import type { Client } from "./client.ts";
+import type { Declaration } from "./declaration.ts";
+import {
+  type DeclaredIndex,
+  type Definition,
+  DEFINITION_COPIES,
+  definitionKey,
+  FORMAT,
+  progressKey,
+  rootOf,
+  type StoredIndex,
+} from "./format.ts";
+import { PlainView, type Value, type View } from "./views.ts";
+
+const EMPTY: Definition = { format: FORMAT, minVersion: 0, lastNumber: 0, indexes: [] };
+
+/** A definition as this process has read it. */
+export interface Seen {
+  readonly definition: Definition;
+  /** The stored indexes that this code declares, by name. */
+  readonly own: ReadonlyMap<string, StoredIndex>;
+  /** Of the copy that was read. */
+  readonly version: string | undefined;
+}
+
+export class StoredDefinition {
+  readonly #client: Client;
+  readonly #declaration: Declaration;
+  readonly #root: string;
+  /** The last text that was parsed, because every write and every list reads it. */
+  #parsed: (Omit<Seen, "version"> & { readonly text: string }) | undefined;
+
+  constructor(client: Client, declaration: Declaration) {
+    this.#client = client;
+    this.#declaration = declaration;
+    this.#root = rootOf(declaration.name);
+  }
+
+  /** @throws KvError NOT_READY, OUTDATED */
+  async read(view: View): Promise<Seen> {
+    const seen = this.#parse(await view.get(definitionKey(this.#root, view.copy)));
+    if (seen) return seen;
+    throw this.#notReady("has no stored definition");
+  }
+
+  /** @throws KvError NOT_READY, OUTDATED */
+  checkWritable({ definition, own }: Seen): void {
+    this.#checkVersion(definition);
+    const unenforced = this.#declaration.indexes.find(({ unique, name }) => unique && !own.has(name));
+    if (unenforced) throw this.notBuilt(unenforced);
+  }
+
+  /** @throws KvError NOT_READY unless the copies agree, or CONDITION_FAILED after a conflict */
+  async checkCopies(limits: CommitOptions): Promise<void> {
+    const copies = await new PlainView(this.#client, limits).getMany(this.#keys);
+    if (this.#merge(copies).isWhole) return;
+    await this.#commit(copies, undefined, limits); // they may just have been replaced
+    throw this.#notReady("has no complete definition");
+  }
+
+  /**
+   * One attempt to change the definition. It writes nothing if that stays the same.
+   * @returns the new one, with the version of copy 0
+   * @throws KvError OUTDATED, or CONDITION_FAILED after a conflict
+   */
+  async change(changed: (now: Seen) => Definition, limits: CommitOptions): Promise<Seen> {
+    const copies = await new PlainView(this.#client, limits).getMany(this.#keys);
+    const { isWhole, now } = this.#merge(copies);
+    this.#checkVersion(now.definition);
+    const definition = changed(now);
+    const text = JSON.stringify(definition);
+    if (isWhole && text === copies[0]?.text) return now;
+    return { definition, own: this.#ownOf(definition), version: await this.#commit(copies, text, limits) };
+  }
+
+  notBuilt({ name }: DeclaredIndex): KvError {
+    return this.#notReady(`has not built its index ${name}, or has dropped it`, { index: name });
+  }
+
+  get #keys(): string[] {
+    return Array.from({ length: DEFINITION_COPIES }, (_, copy) => definitionKey(this.#root, copy));
+  }
+
+  /** Validates the copies that were read, and replaces them if there is a text. */
+  async #commit(
+    copies: readonly (Value | undefined)[],
+    text: string | undefined,
+    limits: CommitOptions,
+  ): Promise<string> {
+    const commit = this.#client.atomic();
+    for (const [copy, key] of this.#keys.entries()) commit.check(key, copies[copy]?.version ?? null);
+    if (text !== undefined) {
+      for (const key of this.#keys) commit.put(key, text);
+      commit.delete(progressKey(this.#root));
+    }
+    return (await commit.commit(limits)).version;
+  }
+
+  /** Copies differ after a partial import, restore or delete. Then no index can be trusted. */
+  #merge(copies: readonly (Value | undefined)[]): { readonly isWhole: boolean; readonly now: Seen } {
+    const parsed = copies.map((copy) => this.#parse(copy));
+    if (parsed[0] && copies.every((copy) => copy?.text === copies[0]?.text)) return { isWhole: true, now: parsed[0] };
+    const all = parsed.map((seen) => seen?.definition ?? EMPTY);
+    const newest = all.reduce((one, other) => (other.lastNumber > one.lastNumber ? other : one));
+    const definition = {
+      ...newest,
+      minVersion: Math.max(...all.map(({ minVersion }) => minVersion)),
+      indexes: newest.indexes.map((index) => ({ ...index, ready: false })),
+    };
+    return { isWhole: false, now: { definition, own: this.#ownOf(definition), version: undefined } };
+  }
+
+  /** @throws KvError OUTDATED */
+  #parse(value: Value | undefined): Seen | undefined {
+    if (!value) return undefined;
+    const { text, version } = value;
+    if (this.#parsed?.text !== text) {
+      const found = fieldsIn(text) as Partial<Definition>;
+      if (Number(found.format) > FORMAT) throw this.#outdated("has a newer format: upgrade the package holdfast");
+      if (found.format !== FORMAT || !Array.isArray(found.indexes)) return undefined;
+      this.#parsed = { text, definition: found as Definition, own: this.#ownOf(found as Definition) };
+    }
+    return { definition: this.#parsed.definition, own: this.#parsed.own, version };
+  }
+
+  #ownOf({ indexes }: Definition): Map<string, StoredIndex> {
+    const identity = ({ name, unique, by, sort }: DeclaredIndex): string => JSON.stringify([name, unique, by, sort]);
+    const declared = new Set(this.#declaration.indexes.map(identity));
+    return new Map(indexes.filter((index) => declared.has(identity(index))).map((index) => [index.name, index]));
+  }
+
+  #checkVersion({ minVersion }: Definition): void {
+    const { version } = this.#declaration;
+    if (version >= minVersion) return;
+    throw this.#outdated(`was pruned by version ${minVersion}, and this code has ${version}: deploy the newer code`);
+  }
+
+  #notReady(problem: string, details = {}): KvError {
+    return new KvError("NOT_READY", `${this.#title} ${problem}: await its prepare() first`, details);
+  }
+
+  #outdated(problem: string): KvError {
+    return new KvError("OUTDATED", `${this.#title} ${problem}`);
+  }
+
+  get #title(): string {
+    return `the collection ${quotedKey(this.#declaration.name)}`;
+  }
+}

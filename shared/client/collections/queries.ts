@@ -1,0 +1,160 @@
+// Reads records through an index: by a unique value, or a range of a sorted one.
+//
+// Entries only point to records. A record that has lost its entry by the time it is read is left
+// out. And a result only counts if the definition was the same before and after its entries were
+// read, because `prune` may have begun to delete them.
+import { badRequest, KvError } from "../../errors.ts";
+import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../limits.ts";
+import { compareKeys, nextKey } from "../../model/record.ts";
+import { quotedKey } from "../../text.ts";
+import { limitsOf, scalarOf, whereOf } from "./arguments.ts";
+import type { Seen } from "./definition.ts";
+import { encodeValue, groupsOf, isCut, SORTED_TEXT_BYTES, type StoredIndex } from "./format.ts";
+import type { Store, StoredRecord } from "./store.ts";
+import type { ListOptions, RangeOptions, RecordPage } from "./types.ts";
+import { PlainView, textOf, type View } from "./views.ts";
+
+export interface Query {
+  readonly scope: string;
+  readonly name: string;
+  readonly where: unknown;
+}
+
+/** A group of an index that was ready at one version of the definition. */
+interface Group {
+  readonly index: StoredIndex;
+  /** Empty for null in a unique index, which has no entry. */
+  readonly prefix: string;
+  readonly version: string | undefined;
+}
+
+interface Range {
+  readonly prefix: string;
+  readonly from: string;
+  readonly to: string | undefined;
+}
+
+export class Queries {
+  readonly #store: Store;
+  /** Saves a query its first round trip. */
+  #last: Seen | undefined;
+
+  constructor(store: Store) {
+    this.#store = store;
+  }
+
+  async find(view: View, query: Query, strayVersion?: string): Promise<StoredRecord | undefined> {
+    const group = await this.#group(view, query, true);
+    const { index, prefix: key } = group;
+    const entry = key !== "" && this.#store.fits(key) ? await view.get(key) : undefined;
+    const [isCurrent, [owner]] = await Promise.all([
+      this.#isCurrent(view, group),
+      this.#store.ownersOf(view, query.scope, index, entry ? [{ key, id: entry.text }] : []),
+    ]);
+    // The value may have passed to another record between the two reads.
+    if (isCurrent && (owner || !entry || entry.version === strayVersion)) return owner;
+    return await this.find(view, query, entry?.version);
+  }
+
+  async list(query: Query, options: ListOptions): Promise<RecordPage<StoredRecord>> {
+    const { client } = this.#store;
+    const { limit = LIST_LIMIT_DEFAULT, reverse } = options;
+    const view = new PlainView(client, options);
+    const group = await this.#group(view, query, false, options.after);
+    const scan = { ...rangeOf(group, options), ...limitsOf(options), reverse, values: true };
+    // By id, because a record that moves can be met twice. One more shows that a next page exists.
+    const found = new Map<string, { readonly record: StoredRecord; readonly key: string }>();
+    let pageKeys = limit + 1;
+    let cursor: string | undefined;
+    do {
+      const page = await client.scanPage({ ...scan, pageKeys, cursor });
+      const entries = page.entries.map((entry) => ({ key: entry.key, id: textOf(entry) }));
+      const [isCurrent, owners] = await Promise.all([
+        this.#isCurrent(view, group),
+        this.#store.ownersOf(view, query.scope, group.index, entries),
+      ]);
+      if (!isCurrent) return await this.list(query, options);
+      for (const [place, { key, id }] of entries.entries()) {
+        const record = owners[place];
+        if (record && !found.has(id)) found.set(id, { record, key });
+      }
+      ({ cursor } = page);
+      pageKeys = Math.min(2 * pageKeys, LIST_LIMIT_MAX); // to get past many stray entries
+    } while (cursor !== undefined && found.size <= limit);
+    const shown = [...found.values()].slice(0, limit);
+    const last = found.size > limit ? shown.at(-1) : undefined;
+    return { items: shown.map(({ record }) => record), next: last && cursorAt(group, last.key) };
+  }
+
+  async count(query: Query, options: RangeOptions): Promise<number> {
+    const { client } = this.#store;
+    const view = new PlainView(client, options);
+    const group = await this.#group(view, query, false);
+    const { count } = await client.count({ ...rangeOf(group, options), ...limitsOf(options) });
+    return (await this.#isCurrent(view, group)) ? count : await this.count(query, options);
+  }
+
+  /** @throws KvError BAD_REQUEST, NOT_READY, CURSOR_EXPIRED */
+  async #group(view: View, { scope, name, where }: Query, unique: boolean, after?: string): Promise<Group> {
+    const { declaration, definition } = this.#store;
+    const ofKind = declaration.indexes.filter((index) => index.unique === unique);
+    const declared = ofKind.find((index) => index.name === name);
+    if (!declared) {
+      const known = `${unique ? "unique" : "indexes"}: { ${ofKind.map((index) => index.name).join(", ")} }`;
+      throw badRequest(
+        `${quotedKey(String(name as unknown))} is not declared in ${known}: use one of those, or add it`,
+      );
+    }
+    const values = whereOf(declared, where);
+    const serves = (index?: StoredIndex): boolean =>
+      index?.ready === true && (after === undefined || parseCursor(after).indexNumber === index.number);
+    const last = view instanceof PlainView && serves(this.#last?.own.get(name)) ? this.#last : undefined;
+    const { own, version } = last ?? (await definition.read(view));
+    const index = own.get(name);
+    if (!index?.ready) throw definition.notBuilt(declared);
+    if (!serves(index)) throw new KvError("CURSOR_EXPIRED", "after belongs to another index: begin at the first page");
+    return { index, version, prefix: groupsOf(scope, values, index)[0] ?? "" };
+  }
+
+  async #isCurrent(view: View, { version }: Group): Promise<boolean> {
+    const seen = await this.#store.definition.read(view);
+    if (view instanceof PlainView) this.#last = seen;
+    return seen.version === version;
+  }
+}
+
+function rangeOf({ index, prefix }: Group, options: ListOptions): Range {
+  let to = boundOf(index, "to", options);
+  // As in SQL, null is within no bounds.
+  let from = boundOf(index, "from", options) ?? (to === undefined ? "" : encodeValue(false));
+  if (options.after !== undefined) {
+    // A cursor only narrows the range, so a forged one cannot leave it.
+    const { sortKey } = parseCursor(options.after);
+    if (options.reverse) to = lower(sortKey, to);
+    else if (compareKeys(sortKey, from) >= 0) from = nextKey(sortKey);
+  }
+  return { prefix, from: lower(from, to), to };
+}
+
+function lower(one: string, other: string | undefined): string {
+  return other !== undefined && compareKeys(other, one) < 0 ? other : one;
+}
+
+function boundOf({ sort }: StoredIndex, name: "from" | "to", { [name]: value }: RangeOptions): string | undefined {
+  if (value === undefined) return undefined;
+  if (value === null) throw badRequest(`${name} cannot be null: leave it out for no bound`);
+  const bound = encodeValue(scalarOf(name, value), sort[0]);
+  if (!isCut(bound)) return bound;
+  throw new KvError("TOO_LARGE", `an index sorts text by its first ${SORTED_TEXT_BYTES} bytes: shorten ${name}`);
+}
+
+function cursorAt({ index, prefix }: Group, key: string): string {
+  return `${index.number}.${Buffer.from(key.slice(prefix.length)).toString("base64url")}`;
+}
+
+function parseCursor(cursor: string): { readonly indexNumber: number; readonly sortKey: string } {
+  const [, number, encoded = ""] = /^(\d+)\.([\w-]+)$/.exec(cursor) ?? [];
+  const sortKey = Buffer.from(encoded, "base64url").toString();
+  if (!sortKey.endsWith("#")) throw badRequest("after must be the next of a page, or undefined for the first page");
+  return { indexNumber: Number(number), sortKey };
+}

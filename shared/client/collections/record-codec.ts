@@ -1,0 +1,100 @@
+// Converts between the records of an application and their stored JSON, through its schema.
+//
+// The schema only ever gets parsed JSON, in writes as in reads. A write stores the schema's output,
+// and is refused unless that reads back unchanged.
+import { isDeepStrictEqual } from "node:util";
+import { badRequest, KvError } from "../../errors.ts";
+import { type Fields, fieldsIn, isObject, jsonIn } from "../../json.ts";
+import { quotedKey } from "../../text.ts";
+import { toJson } from "../json.ts";
+import { notJson, type StandardSchema, validated } from "../schema.ts";
+import type { RecordKey } from "./format.ts";
+
+export interface Encoded {
+  readonly text: string;
+  /** What a read of the text returns. */
+  readonly record: Fields;
+}
+
+/** @throws KvError INVALID_VALUE */
+export function decode(schema: StandardSchema, { key, id }: RecordKey, text: string): Fields {
+  try {
+    const json = jsonIn(text);
+    if (json === undefined) throw notJson(key);
+    const record = validated(schema, key, json);
+    if (isObject(record) && "id" in record && record.id === id) return record;
+    throw invalid(key, "lacks the id of its key: the schema needs a field id that keeps its text unchanged");
+  } catch (error) {
+    throw withDetails(error, { id });
+  }
+}
+
+/** The schema's output as parsed JSON, or undefined if the schema refuses the text. */
+function normalized(schema: StandardSchema, at: RecordKey, text: string): Fields | undefined {
+  const record = unlessInvalid(() => decode(schema, at, text));
+  return record && fieldsIn(toJson(at.key, record));
+}
+
+/** @throws KvError INVALID_VALUE, or BAD_REQUEST if JSON cannot hold the value */
+export function encode(schema: StandardSchema, at: RecordKey, value: Fields): Encoded {
+  const stored = throughJson(schema, at, throughJson(schema, at, value).record);
+  const again = JSON.stringify(stored.record);
+  if (again === stored.text || isDeepStrictEqual(jsonIn(again), jsonIn(stored.text))) return stored;
+  throw invalid(at.key, "would change at each read: let the schema's transforms keep their own output as it is");
+}
+
+function throughJson(schema: StandardSchema, at: RecordKey, value: Fields): Encoded {
+  const text = toJson(at.key, value);
+  try {
+    return { text, record: decode(schema, at, text) };
+  } catch (error) {
+    const hasIssues = error instanceof KvError && "issues" in error.details;
+    if (!hasIssues || !unlessInvalid(() => validated(schema, at.key, value))) throw error;
+    const advice = "JSON stores a Date as text, so the schema has to accept text there, as z.coerce.date() does";
+    throw new KvError(error.code, `${error.message}. ${advice}`, error.details);
+  }
+}
+
+/**
+ * Replaces only the fields that change, so that an old schema cannot strip those of a newer one.
+ * A patch can also mend a record that the schema refuses.
+ * @throws KvError as `encode` does
+ */
+export function encodePatch(schema: StandardSchema, at: RecordKey, text: string, patch: Fields): Encoded {
+  if ("id" in patch && patch["id"] !== at.id) throw badRequest("an id cannot change: delete the record, and insert it");
+  const stored = fieldsIn(text);
+  const old = normalized(schema, at, text);
+  const wanted = fieldsIn(encode(schema, at, { ...(old ?? stored), ...patch, id: at.id }).text);
+  const names = Object.keys({ ...old, ...wanted, ...patch });
+  const isChanged = (name: string): boolean => !old || !isDeepStrictEqual(old[name], wanted[name]);
+  const unstored = names.filter((name) => !Object.hasOwn(stored, name));
+  // The second attempt also stores what the schema supplies, such as a default of the current time.
+  for (const added of [unstored.filter((name) => Object.hasOwn(patch, name)), unstored]) {
+    const replaced = [...names.filter(isChanged), ...added].map((name) => [name, wanted[name]]);
+    const patched = JSON.stringify({ ...stored, ...Object.fromEntries(replaced) });
+    const record = unlessInvalid(() => decode(schema, at, patched));
+    if (record && isDeepStrictEqual(jsonIn(JSON.stringify(record)), wanted)) return { text: patched, record };
+  }
+  throw invalid(
+    at.key,
+    "has a shape in which this update would not read back: put the whole record, or call rewrite()",
+  );
+}
+
+/** Adds details to a KvError, and keeps those that it has. */
+export function withDetails(error: unknown, details: Fields): unknown {
+  return error instanceof KvError ? new KvError(error.code, error.message, { ...details, ...error.details }) : error;
+}
+
+export function invalid(key: string, problem: string): KvError {
+  return new KvError("INVALID_VALUE", `the record ${quotedKey(key)} ${problem}`, { key });
+}
+
+function unlessInvalid<Result>(read: () => Result): Result | undefined {
+  try {
+    return read();
+  } catch (error) {
+    if (error instanceof KvError && error.code === "INVALID_VALUE") return undefined;
+    throw error;
+  }
+}

@@ -1,0 +1,136 @@
+// What a collection and its tenants share: the client, the definition, and the turns of its writes.
+import { assert } from "../../assert.ts";
+import { KvError } from "../../errors.ts";
+import { fieldsIn } from "../../json.ts";
+import { KEY_BYTES_MAX, RECORD_ENTRIES_MAX } from "../../limits.ts";
+import { quotedKey } from "../../text.ts";
+import { CLIENT_INTERNALS, type ClientInternals } from "../connection/client-internals.ts";
+import { Pacer } from "../requests/pacer.ts";
+import type { Transaction } from "../transaction.ts";
+import { limitsOf } from "./arguments.ts";
+import type { Client } from "./client.ts";
+import type { Declaration } from "./declaration.ts";
+import { StoredDefinition } from "./definition.ts";
+import { DEFINITION_COPIES, entriesOf, type RecordKey, recordKey, rootOf, type StoredIndex } from "./format.ts";
+import type { RecordOptions } from "./types.ts";
+import { PlainView, TransactionView, type Value, type View } from "./views.ts";
+
+/** Further writes would only wait at the leader for a copy of the definition, and time out there. */
+const CONCURRENT_WRITES_MAX = 2 * DEFINITION_COPIES;
+
+export interface StoredRecord {
+  readonly at: RecordKey;
+  readonly text: string;
+}
+
+export class Store {
+  readonly client: Client;
+  readonly internals: ClientInternals;
+  readonly declaration: Declaration;
+  readonly definition: StoredDefinition;
+  readonly root: string;
+  readonly #keyBytesMax: number;
+  readonly #writes = new Pacer(CONCURRENT_WRITES_MAX);
+  /** The writes of one record take turns, because all but one would conflict. */
+  readonly #writesByKey = new Map<string, Pacer>();
+  #copy = Math.floor(Math.random() * DEFINITION_COPIES);
+
+  constructor(client: Client, declaration: Declaration) {
+    const internals = CLIENT_INTERNALS.get(client);
+    assert(internals !== undefined, "a client has internals");
+    this.client = client;
+    this.internals = internals;
+    this.declaration = declaration;
+    this.definition = new StoredDefinition(client, declaration);
+    this.root = rootOf(declaration.name);
+    // The bound of the page after an entry is one byte longer.
+    this.#keyBytesMax = KEY_BYTES_MAX - 1 - Buffer.byteLength(internals.prefix);
+  }
+
+  /** Transactions take the copies of the definition in turn. */
+  takeCopy(): number {
+    return (this.#copy = (this.#copy + 1) % DEFINITION_COPIES);
+  }
+
+  /** Runs in the caller's transaction, or without one. */
+  read<Result>(options: RecordOptions, work: (view: View) => Promise<Result>): Promise<Result> {
+    return options.tx === undefined ? work(new PlainView(this.client, options)) : this.#join(options.tx, work);
+  }
+
+  /** Runs in the caller's transaction, or in a new one. */
+  async write<Result extends object>(
+    { key }: RecordKey,
+    options: RecordOptions,
+    work: (view: TransactionView) => Promise<Result>,
+  ): Promise<Result> {
+    if (options.tx !== undefined) return await this.#join(options.tx, work);
+    const { timeoutMs = this.internals.timeoutMs } = options;
+    const transact = (): Promise<Result> =>
+      this.client.transaction((tx) => work(new TransactionView(tx, this.takeCopy())), limitsOf(options));
+    const ofKey = this.#writesByKey.get(key) ?? new Pacer(1);
+    this.#writesByKey.set(key, ofKey);
+    try {
+      return await ofKey.run(1, timeoutMs, () => this.#writes.run(1, timeoutMs, transact));
+    } finally {
+      if (this.#writesByKey.get(key)?.isIdle) this.#writesByKey.delete(key);
+    }
+  }
+
+  #join<Result>(tx: Transaction, work: (view: TransactionView) => Promise<Result>): Promise<Result> {
+    return TransactionView.of(tx, this.client, () => this.takeCopy()).inTurn(work);
+  }
+
+  fits(key: string): boolean {
+    return Buffer.byteLength(key) <= this.#keyBytesMax;
+  }
+
+  /** @throws KvError TOO_LARGE */
+  checkSize({ key }: RecordKey, entries: ReadonlyMap<string, StoredIndex>): void {
+    const tooLarge = (problem: string): KvError =>
+      new KvError("TOO_LARGE", `the record ${quotedKey(key)} ${problem}`, { key });
+    if (!this.fits(key)) throw tooLarge("has too long a key: shorten its id");
+    if (entries.size > RECORD_ENTRIES_MAX)
+      throw tooLarge(`needs over ${RECORD_ENTRIES_MAX} index entries: shorten its indexed arrays, or prune() indexes`);
+    for (const [entry, { name }] of entries)
+      if (!this.fits(entry)) throw tooLarge(`needs too long a key in the index ${name}: shorten its values`);
+  }
+
+  /** An id that is too long for a key has no record. */
+  async readRecords(view: View, records: readonly RecordKey[]): Promise<(Value | undefined)[]> {
+    const values = (await view.getMany(records.map(({ key }) => key).filter((key) => this.fits(key)))).values();
+    return records.map(({ key }) => (this.fits(key) ? values.next().value : undefined));
+  }
+
+  /** For each entry, the record that it names, if that really has the entry. If not, it is stray. */
+  async ownersOf(
+    view: View,
+    scope: string,
+    index: StoredIndex,
+    entries: readonly { readonly key: string; readonly id: string }[],
+  ): Promise<(StoredRecord | undefined)[]> {
+    const named = entries.map(({ key, id }) => ({ key, at: recordKey(scope, id) }));
+    const values = await this.readRecords(
+      view,
+      named.map(({ at }) => at),
+    );
+    return named.map(({ key, at }, place) => {
+      const text = values[place]?.text;
+      return text !== undefined && entriesOf(at, fieldsIn(text), [index]).has(key) ? { at, text } : undefined;
+    });
+  }
+
+  /** Reads an entry of a record. `rival` is another record that has the same unique value. */
+  async readEntry(view: View, at: RecordKey, key: string, index: StoredIndex): Promise<FoundEntry> {
+    const value = await view.get(key);
+    if (!value || value.text === at.id) return { key, index, value, rival: undefined };
+    const [owner] = await this.ownersOf(view, at.scope, index, [{ key, id: value.text }]);
+    return { key, index, value, rival: owner?.at };
+  }
+}
+
+interface FoundEntry {
+  readonly key: string;
+  readonly index: StoredIndex;
+  readonly value: Value | undefined;
+  readonly rival: RecordKey | undefined;
+}

@@ -1,0 +1,117 @@
+// The calls that pass over a whole collection while it is in use. `prepare` only adds indexes, and
+// `prune` only removes them. So until a `prune`, old and new code both find theirs complete.
+import { KvError } from "../../errors.ts";
+import { fieldsIn } from "../../json.ts";
+import { COLLECTION_INDEXES_MAX } from "../../limits.ts";
+import { partlyDeleted } from "../../protocol/delete-pages.ts";
+import { attempt } from "../attempt.ts";
+import { limitsOf } from "./arguments.ts";
+import { indexRecord } from "./audit.ts";
+import type { Seen } from "./definition.ts";
+import { type Definition, definitionKey, progressKey, recordPrefix } from "./format.ts";
+import { decode, encode } from "./record-codec.ts";
+import type { Store } from "./store.ts";
+import type { UpkeepOptions } from "./types.ts";
+import { PlainView } from "./views.ts";
+import { optimistically, patiently, type Position, walk } from "./walk.ts";
+import { writeRecord } from "./write.ts";
+
+/** Stores each missing index, so that all writes maintain it. Then it indexes the older records. */
+export async function prepare(store: Store, options: UpkeepOptions): Promise<void> {
+  let seen = await redefine(store, options, (now) => withDeclared(store, now));
+  while (unbuiltIn(seen).length > 0) {
+    const { version } = seen;
+    await build(store, seen, options);
+    // A build only holds for the definition that it began with.
+    seen = await redefine(store, options, (now) => (now.version === version ? asReady(now) : withDeclared(store, now)));
+  }
+}
+
+function redefine(store: Store, options: UpkeepOptions, changed: (now: Seen) => Definition): Promise<Seen> {
+  return patiently(options, () => optimistically(options, () => store.definition.change(changed, limitsOf(options))));
+}
+
+/** @returns the numbers of the declared indexes that are not ready */
+function unbuiltIn({ own }: Seen): number[] {
+  return [...own.values()].filter(({ ready }) => !ready).map(({ number }) => number);
+}
+
+function withDeclared({ declaration }: Store, { definition, own }: Seen): Definition {
+  const { lastNumber } = definition;
+  const added = declaration.indexes
+    .filter(({ name }) => !own.has(name))
+    .map((index, place) => ({ ...index, number: lastNumber + 1 + place, ready: false }));
+  const indexes = [...definition.indexes, ...added];
+  if (indexes.length <= COLLECTION_INDEXES_MAX)
+    return { ...definition, lastNumber: lastNumber + added.length, indexes };
+  const text = `a collection stores at most ${COLLECTION_INDEXES_MAX} indexes, with those of earlier deploys`;
+  throw new KvError("TOO_LARGE", `${text}: call prune() first`);
+}
+
+function asReady(now: Seen): Definition {
+  const built = unbuiltIn(now);
+  const indexes = now.definition.indexes.map((one) => (built.includes(one.number) ? { ...one, ready: true } : one));
+  return { ...now.definition, indexes };
+}
+
+/** Resumes at the saved position. Ends early if the definition changes. */
+async function build(store: Store, seen: Seen, options: UpkeepOptions): Promise<void> {
+  const { client, root, internals } = store;
+  const numbers = unbuiltIn(seen);
+  const progress = await patiently(options, () => new PlainView(client, options).get(progressKey(root)));
+  const saved = fieldsIn(progress?.text ?? "");
+  // A position means nothing after an import or a restore, which give the definition a new version.
+  const of = `${internals.finder.cluster} ${seen.version} ${numbers.join()}`;
+  await walk(store, options, {
+    prefix: root,
+    start: saved["of"] === of ? (saved["position"] as Position) : undefined,
+    onRecord: (at) => indexRecord(store, at, numbers, options),
+    onPage: async (position) => {
+      const save = client.atomic().check(definitionKey(root, 0), seen.version ?? null);
+      return (await attempt(save.putJson(progressKey(root), { of, position }).commit(limitsOf(options)))).ok;
+    },
+  });
+}
+
+/** Also deletes the entries that an interrupted call has left. */
+export async function prune(store: Store, options: UpkeepOptions): Promise<void> {
+  const { definition } = await redefine(store, options, (now) => ({
+    ...now.definition,
+    minVersion: store.declaration.version,
+    indexes: [...now.own.values()],
+  }));
+  const kept = definition.indexes.map(({ number }) => number);
+  await walk(store, options, {
+    prefix: store.root,
+    onEntry: async ({ key, indexNumber }) => {
+      // A higher number belongs to an index that was added meanwhile.
+      if (indexNumber > definition.lastNumber || kept.includes(indexNumber)) return;
+      await store.client.delete(key, { ...limitsOf(options), consistency: "quorum", found: false });
+    },
+  });
+}
+
+export function rewrite(store: Store, options: UpkeepOptions): Promise<void> {
+  const { schema } = store.declaration;
+  return walk(store, options, {
+    prefix: store.root,
+    onRecord: (at) =>
+      writeRecord(store, at, options, (before) => {
+        if (!before) return undefined;
+        const { text } = encode(schema, at, decode(schema, at, before.text));
+        return text === before.text ? before : { text, expiry: before.expiry };
+      }),
+  });
+}
+
+export async function clear(store: Store, scope: string, options: UpkeepOptions): Promise<void> {
+  let deleted = 0;
+  try {
+    await walk(store, options, {
+      prefix: recordPrefix(scope),
+      onRecord: (at) => writeRecord(store, at, options, () => undefined).then(() => deleted++),
+    });
+  } catch (error) {
+    throw partlyDeleted("clear", error, deleted);
+  }
+}

@@ -1,0 +1,122 @@
+// The two ways in which a collection sees its keys: by plain reads, or within a transaction.
+import { badRequest } from "../../errors.ts";
+import { isObject } from "../../json.ts";
+import { Atomic } from "../atomic.ts";
+import { mismatchOf } from "../connection/client-internals.ts";
+import type { Entry } from "../entry.ts";
+import type { CommitOptions, OperationOptions } from "../options.ts";
+import { Transaction } from "../transaction.ts";
+import type { Client } from "./client.ts";
+
+export interface Expiry {
+  readonly ttlMs?: number;
+  readonly expiresAt?: Date;
+}
+
+export interface Value {
+  readonly text: string;
+  readonly expiry: Expiry;
+  /** None before its commit. */
+  readonly version?: string;
+}
+
+export interface View {
+  /** Which copy of a definition it reads. */
+  readonly copy: number;
+  get(key: string): Promise<Value | undefined>;
+  getMany(keys: readonly string[]): Promise<(Value | undefined)[]>;
+}
+
+export class PlainView implements View {
+  readonly copy = 0;
+  readonly #client: Client;
+  readonly #options: OperationOptions;
+
+  constructor(client: Client, { timeoutMs, signal }: CommitOptions) {
+    this.#client = client;
+    this.#options = { consistency: "quorum", timeoutMs, signal };
+  }
+
+  get(key: string): Promise<Value | undefined> {
+    return this.#client.get(key, this.#options).then(valueOf);
+  }
+
+  async getMany(keys: readonly string[]): Promise<(Value | undefined)[]> {
+    return (await this.#client.getMany(keys, this.#options)).map((result) => {
+      if (result.status === "rejected") throw result.reason;
+      return valueOf(result.value);
+    });
+  }
+}
+
+/** One run of a transaction. Unlike `tx.get`, it reads its own writes. */
+export class TransactionView implements View {
+  static readonly #ofCallers = new WeakMap<Transaction, TransactionView>();
+  readonly copy: number;
+  readonly #tx: Transaction;
+  readonly #written = new Map<string, Value | undefined>();
+  #lastCall: Promise<unknown> | undefined;
+  #calls = 0;
+
+  constructor(tx: Transaction, copy: number) {
+    this.#tx = tx;
+    this.copy = copy;
+  }
+
+  /**
+   * The view that all collections share in a transaction of the application.
+   * @throws KvError BAD_REQUEST unless it commits where `client` would
+   */
+  static of(tx: Transaction, client: Client, takeCopy: () => number): TransactionView {
+    const atomic = isObject(tx) ? Transaction.atomicOf(tx) : undefined;
+    if (!atomic) throw badRequest("tx must come from kv.transaction(async (tx) => …), because a collection reads, too");
+    const mismatch = mismatchOf(Atomic.clientOf(atomic), client);
+    if (mismatch) throw badRequest(`tx has another ${mismatch}: begin it on the client that has made the collection`);
+    const known = this.#ofCallers.get(tx);
+    if (known) return known;
+    const view = new TransactionView(tx, takeCopy());
+    this.#ofCallers.set(tx, view);
+    Atomic.require(atomic, async () => {
+      if (view.#calls > 0) throw badRequest("a call of a collection is still running: await it; nothing was changed");
+    });
+    return view;
+  }
+
+  /** Calls take turns. Otherwise two concurrent inserts would both find a unique value free. */
+  inTurn<Result>(call: (view: TransactionView) => Promise<Result>): Promise<Result> {
+    const run = (): Promise<Result> => call(this).finally(() => this.#calls--);
+    const result = this.#calls++ > 0 && this.#lastCall ? this.#lastCall.then(run, run) : run();
+    this.#lastCall = result;
+    return result;
+  }
+
+  async get(key: string): Promise<Value | undefined> {
+    return this.#written.has(key) ? this.#written.get(key) : valueOf(await this.#tx.get(key));
+  }
+
+  getMany(keys: readonly string[]): Promise<(Value | undefined)[]> {
+    return Promise.all(keys.map((key) => this.get(key)));
+  }
+
+  /** @param value Undefined deletes the key. */
+  set(key: string, value: Value | undefined): void {
+    if (value) this.#tx.put(key, value.text, value.expiry);
+    else this.#tx.delete(key);
+    this.#written.set(key, value);
+  }
+}
+
+export function isSameExpiry(one: Expiry, other: Expiry): boolean {
+  return one.ttlMs === other.ttlMs && one.expiresAt?.getTime() === other.expiresAt?.getTime();
+}
+
+/** Never throws, so that a value which bypassed the collection can be replaced or deleted. */
+export function textOf(entry: Entry): string {
+  return entry.isText ? entry.text() : Buffer.from(entry.bytes).toString();
+}
+
+function valueOf(entry: Entry | null): Value | undefined {
+  if (!entry) return undefined;
+  const { expiresAt, version } = entry;
+  return { text: textOf(entry), expiry: expiresAt ? { expiresAt } : {}, version };
+}

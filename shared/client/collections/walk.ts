@@ -1,0 +1,89 @@
+// Visits the keys of a collection, a page at a time, so that upkeep needs bounded memory. Each step
+// is idempotent, and is repeated after a conflict or a failover.
+import { KvError } from "../../errors.ts";
+import { backoffMs } from "../deadline.ts";
+import type { CommitOptions } from "../options.ts";
+import { CONCURRENT, retryConflicts } from "../requests/retry-conflicts.ts";
+import { isRetryable, retryTransient } from "../requests/retry-transient.ts";
+import { RUNS_MAX } from "../transaction.ts";
+import { limitsOf } from "./arguments.ts";
+import { DEFINITION_COPIES, type EntryKey, parseKey, type RecordKey, tenantOf } from "./format.ts";
+import { withDetails } from "./record-codec.ts";
+import type { Store } from "./store.ts";
+import type { UpkeepOptions } from "./types.ts";
+
+const PAGE_KEYS = 500;
+/** Leaves half of the definition's copies to the application's writes. */
+const CONCURRENT_VISITS = DEFINITION_COPIES / 2;
+/** With the default timeout, these outlast a slow failover. */
+const ATTEMPTS_MAX = 5;
+
+export interface Position {
+  readonly cursor: string | undefined;
+  /** How many it has passed. */
+  readonly records: number;
+}
+
+export interface Walk {
+  readonly prefix: string;
+  readonly start?: Position | undefined;
+  readonly onRecord?: (record: RecordKey) => Promise<unknown>;
+  readonly onEntry?: (entry: EntryKey) => Promise<unknown>;
+  /** Called after each page but the last. @returns whether to continue */
+  readonly onPage?: (position: Position) => Promise<boolean>;
+}
+
+/** Visits each key that exists from start to end. An error names its record in `details`. */
+export async function walk(store: Store, options: UpkeepOptions, plan: Walk): Promise<void> {
+  const { prefix, onPage } = plan;
+  let { cursor, records } = plan.start ?? { cursor: undefined, records: 0 };
+  do {
+    const scan = { prefix, cursor, pageKeys: PAGE_KEYS, ...limitsOf(options) };
+    const page = await patiently(options, () => store.client.scanPage(scan));
+    const keys = page.keys.flatMap((key) => parseKey(store.root, key) ?? []);
+    await visitAll(store, options, plan, keys);
+    ({ cursor } = page);
+    records += keys.filter((key) => "id" in key).length;
+    if (cursor !== undefined && onPage && !(await patiently(options, () => onPage({ cursor, records })))) return;
+    options.onProgress?.({ records });
+  } while (cursor !== undefined);
+}
+
+/** After an error, it starts no further visit, and waits for the running ones. */
+async function visitAll(
+  store: Store,
+  limits: CommitOptions,
+  plan: Walk,
+  keys: readonly (RecordKey | EntryKey)[],
+): Promise<void> {
+  const waiting = keys.values();
+  const errors: unknown[] = [];
+  const work = async (): Promise<void> => {
+    for (const key of waiting) {
+      if (errors.length > 0) return;
+      try {
+        await patiently(limits, async () => await ("id" in key ? plan.onRecord?.(key) : plan.onEntry?.(key)));
+      } catch (error) {
+        errors.push(withDetails(error, locate(store, key)));
+      }
+    }
+  };
+  await Promise.all(Array.from({ length: CONCURRENT_VISITS }, work));
+  if (errors.length > 0)
+    throw errors.find((error) => error instanceof KvError && error.outcome === "unknown") ?? errors[0];
+}
+
+/** How errors and problems name a record or an entry. */
+export function locate({ root }: Store, at: RecordKey | EntryKey): { key: string; tenant?: string; id?: string } {
+  const tenant = tenantOf(root, at.scope);
+  return { key: at.key, ...(tenant !== undefined && { tenant }), ...("id" in at && { id: at.id }) };
+}
+
+export function patiently<Result>({ signal }: CommitOptions, step: () => Promise<Result>): Promise<Result> {
+  const shouldRetry = (error: unknown): boolean => isRetryable(error) && error.code !== "NOT_READY";
+  return retryTransient(step, { pauseMs: backoffMs, attemptsMax: ATTEMPTS_MAX, signal, shouldRetry });
+}
+
+export function optimistically<Result>({ signal }: CommitOptions, run: () => Promise<Result>): Promise<Result> {
+  return retryConflicts(run, { runsMax: RUNS_MAX, backoff: CONCURRENT, signal });
+}

@@ -1,0 +1,75 @@
+// Changes one record and its index entries in a transaction. No other code changes a record.
+import { KvError } from "../../errors.ts";
+import { fieldsIn } from "../../json.ts";
+import { quotedKey } from "../../text.ts";
+import { entriesOf, type RecordKey, type StoredIndex } from "./format.ts";
+import { withDetails } from "./record-codec.ts";
+import type { Store } from "./store.ts";
+import type { RecordOptions } from "./types.ts";
+import { isSameExpiry, type TransactionView, type Value } from "./views.ts";
+
+interface Replaced<After extends Value | undefined = Value | undefined> {
+  readonly before: Value | undefined;
+  readonly after: After;
+}
+
+/**
+ * Buffers nothing unless it succeeds, so the caller's transaction may catch its error and continue.
+ * @param change Returns the new value, undefined to delete, or its argument to write nothing.
+ * @throws KvError with `details.id`
+ */
+export async function writeRecord<After extends Value | undefined>(
+  store: Store,
+  at: RecordKey,
+  options: RecordOptions,
+  change: (before: Value | undefined) => After,
+): Promise<Replaced<After>> {
+  try {
+    return await store.write(at, options, async (view) => {
+      const [seen, [before]] = await Promise.all([store.definition.read(view), store.readRecords(view, [at])]);
+      store.definition.checkWritable(seen);
+      const replaced = { before, after: change(before) };
+      if (replaced.after !== before) await replace(store, view, at, seen.definition.indexes, replaced);
+      return replaced;
+    });
+  } catch (error) {
+    throw withDetails(error, { id: at.id });
+  }
+}
+
+async function replace(
+  store: Store,
+  view: TransactionView,
+  at: RecordKey,
+  indexes: readonly StoredIndex[],
+  { before, after }: Replaced,
+): Promise<void> {
+  const entriesIn = (value: Value | undefined): Map<string, StoredIndex> =>
+    value ? entriesOf(at, fieldsIn(value.text), indexes) : new Map();
+  const [old, wanted] = [entriesIn(before), entriesIn(after)];
+  store.checkSize(at, wanted);
+  const keepsExpiry = before && after && isSameExpiry(before.expiry, after.expiry);
+  // A write completes its record in an unfinished index, so a busy record cannot starve the build.
+  const changing = new Map([...old, ...wanted]);
+  for (const [key, { ready }] of old)
+    if (!store.fits(key) || (ready && keepsExpiry && wanted.has(key))) changing.delete(key);
+
+  // Another record may have a unique entry, and an unfinished index may lack an old one.
+  const unsure = [...changing].filter(([key, { unique, ready }]) => unique || (!ready && !wanted.has(key)));
+  const found = await Promise.all(unsure.map(([key, index]) => store.readEntry(view, at, key, index)));
+  for (const { key, index, value, rival } of found) {
+    if (rival && !old.has(key)) throw duplicate(store, index.name);
+    // A duplicate from before the index keeps its entry. The build reports this record.
+    if (rival || (!value && !wanted.has(key))) changing.delete(key);
+  }
+
+  view.set(at.key, after);
+  const entry = after && { text: at.id, expiry: after.expiry };
+  for (const key of changing.keys()) view.set(key, wanted.has(key) ? entry : undefined);
+}
+
+/** It names neither the value, which may be secret, nor the other record. */
+export function duplicate({ declaration }: Store, index: string): KvError {
+  const text = `another record of ${quotedKey(declaration.name)} has the same ${index}, which is unique`;
+  return new KvError("CONDITION_FAILED", `${text}; nothing was changed`, { index });
+}
