@@ -7,6 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { open } from "../../../coordinator/embedded/embedded.ts";
 import "../../../coordinator/embedded/stores.ts"; // `open` would load it during the workload
+import type { KvClient } from "../../../shared/client/client.ts";
 import { recordedPid } from "../../../shared/process/data-lock.ts";
 import { LONG } from "../../support/long.ts";
 import { PATIENT } from "../../support/patient.ts";
@@ -23,6 +24,7 @@ const PROCESSES = Number(process.env["PROCESSES"] ?? (LONG ? 8 : 3));
 /** SIGUSR2 terminates a thread. */
 const SIGNALS = ["SIGUSR2", "SIGKILL", "SIGSTOP", "SIGTERM", "SIGINT"] as const;
 const SUSPENDED_MS_MAX = 3_000;
+const FAULTS_PER_REPORT = 25;
 
 type Form = "process" | "thread" | "script";
 
@@ -96,7 +98,8 @@ class Processes {
 
   async #until(what: string, isDone: () => boolean): Promise<void> {
     await until(what, () => {
-      for (const { child, said } of this.live.keys()) expect(child.exitCode ?? child.signalCode, said()).toBeNull();
+      for (const { child, said } of this.live.keys())
+        if ((child.exitCode ?? child.signalCode) !== null) throw new Error(`a process has ended: ${said()}`);
       return isDone();
     });
   }
@@ -110,6 +113,16 @@ function expectOneAtATime(turns: readonly Turn[]): void {
     return before !== undefined && (before.to >= from || BigInt(before.token) >= BigInt(token));
   };
   expect(sorted.filter(isWrong)).toEqual([]);
+}
+
+/** Waits for one at a time, because a slow machine can have a backlog of minutes. */
+async function expectDone(kv: KvClient, jobs: readonly Write[]): Promise<void> {
+  expect(jobs).not.toEqual([]);
+  const keys = jobs.map(({ id }) => `done:${id}`);
+  const results = await kv.getMany(keys);
+  for (const [place, key] of keys.entries())
+    if (results[place]?.status !== "fulfilled" || results[place].value === null)
+      await until(key, async () => (await kv.get(key)) !== null);
 }
 
 async function expectCompleteBackup(): Promise<void> {
@@ -153,19 +166,13 @@ test(
       processes.fill();
       slowestMs = Math.max(slowestMs, await processes.resumed());
       if (signal !== "SIGTERM" && signal !== "SIGINT") outages.push({ from, to: Date.now() });
+      if ((fault + 1) % FAULTS_PER_REPORT === 0) console.log(`${fault + 1} faults, ${processes.writes.size} writes`);
     }
 
     const writes = (kind: Write["kind"], ...outcomes: Write["outcome"][]): Write[] =>
       [...processes.writes.values()].filter((write) => write.kind === kind && outcomes.includes(write.outcome));
     await using kv = await open(path.join(folder, "data"), { ...PATIENT, shared: true });
-    const jobs = writes("job", "confirmed").map(({ id }) => `done:${id}`);
-    expect(jobs).not.toEqual([]);
-    await until(
-      "the jobs to be done",
-      async () =>
-        (await kv.getMany(jobs)).every((result) => result.status === "fulfilled" && result.value !== null) || undefined,
-      60_000,
-    );
+    await expectDone(kv, writes("job", "confirmed"));
     await Promise.all([...processes.live.keys()].map((one) => processes.end(one, "SIGTERM")));
 
     expectOneAtATime(writes("lock", "confirmed").map(({ value }) => value as Turn));
