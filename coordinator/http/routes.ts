@@ -209,7 +209,7 @@ export function jsonOf(body: Buffer, prepare = (json: string): string => json): 
   const text = textIn(body);
   if (text === undefined) throw new KvError("BAD_REQUEST", 'the body is not UTF-8; send other bytes as {"base64": …}');
   try {
-    // Editors on Windows begin files with this mark.
+    // Editors on Windows begin files with a byte-order mark.
     return JSON.parse(prepare(text.startsWith("\uFEFF") ? text.slice(1) : text));
   } catch (error) {
     // Only the position, because the message can quote the value.

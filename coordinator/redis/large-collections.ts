@@ -2,7 +2,7 @@
 //
 // Commands at this port add them. Each scrape reads the fullest ones again, because they can also
 // expire, or be changed by another port.
-import { COLLECTION_MARK } from "../../shared/model/collection-text.ts";
+import { COLLECTION_TAG } from "../../shared/model/collection-text.ts";
 import type { Store } from "./store.ts";
 
 /** From this share of the limit on, a collection is large. */
@@ -33,7 +33,7 @@ export class LargeCollections {
 
   /** The share of the limit that a stored value takes. 0 unless it is a large collection. */
   ratioOf(stored: string | Uint8Array): number {
-    if (typeof stored !== "string" || !stored.startsWith(COLLECTION_MARK)) return 0;
+    if (typeof stored !== "string" || !stored.startsWith(COLLECTION_TAG)) return 0;
     const ratio = Buffer.byteLength(stored) / this.bytesMax;
     return ratio < LARGE_RATIO ? 0 : ratio;
   }

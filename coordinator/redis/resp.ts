@@ -149,10 +149,10 @@ export class RequestReader {
    * Reads the usual header, such as `$100`, without allocating. If the input is anything else, or
    * is incomplete, it consumes nothing and returns undefined.
    */
-  #shortHeader(mark: number, max: number): number | undefined {
+  #shortHeader(prefix: number, max: number): number | undefined {
     const input = this.#input;
     const start = this.#at + 1;
-    if (start >= input.length || input.charCodeAt(this.#at) !== mark) return undefined;
+    if (start >= input.length || input.charCodeAt(this.#at) !== prefix) return undefined;
     let length = 0;
     let at = start;
     for (const end = Math.min(start + SHORT_DIGITS_MAX, input.length); at < end; at++) {
@@ -333,9 +333,9 @@ function encoded(reply: Reply, version: ProtocolVersion): string {
     return version === 3 ? `,${doubleText(reply.double)}\r\n` : encoded(doubleText(reply.double), version);
   if ("pairs" in reply) return encoded(version === 3 ? reply.pairs : reply.pairs.flat(), version);
   const items = reply instanceof Map ? [...reply].flat() : [...(reply as Iterable<Reply>)];
-  const mark = version === 2 || Array.isArray(reply) ? "*" : reply instanceof Map ? "%" : "~";
-  const count = mark === "%" ? items.length / 2 : items.length;
-  return `${mark}${count}\r\n${joined(items.map((item: Reply) => encoded(item, version)))}`;
+  const prefix = version === 2 || Array.isArray(reply) ? "*" : reply instanceof Map ? "%" : "~";
+  const count = prefix === "%" ? items.length / 2 : items.length;
+  return `${prefix}${count}\r\n${joined(items.map((item: Reply) => encoded(item, version)))}`;
 }
 
 /**

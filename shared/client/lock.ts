@@ -89,7 +89,7 @@ export class LockClaim {
 
 export class Lock {
   readonly name: string;
-  /** Increases with each new holder. Pass it to the protected system, to fence off old holders. */
+  /** Increases with each new holder. Pass it to the protected system, to shut out old holders. */
   readonly fencingToken: bigint;
   readonly #kv: Store;
   readonly #claim: LockClaim;

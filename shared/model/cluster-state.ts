@@ -86,7 +86,7 @@ export interface ClusterState {
   readonly purged?: Version;
   /** The epoch that announced the last purge (C8). Older coordinators pass it on unread. */
   readonly purgedIn?: number;
-  /** Versions, each with a time of the cluster at which it had been issued (N9). Passed on, too. */
+  /** Version samples, each with the cluster's time at which it was taken (N9). Passed on, too. */
   readonly marks?: readonly (readonly [version: Version, time: number])[];
   /** Whether there may be open transactions that a new leader has to recover (T7). */
   readonly journals?: true;

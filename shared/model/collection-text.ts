@@ -1,7 +1,7 @@
 // Parses the encoding in which the Redis port stores a collection: U+0001, the type, and JSON.
 // coordinator/redis/keyspace/values.ts writes it, and converts it to members.
 
-export const COLLECTION_MARK = "\u0001";
+export const COLLECTION_TAG = "\u0001";
 
 /** The members as they are written in the JSON. */
 export type CollectionText =
@@ -13,11 +13,11 @@ const COLLECTION = /^(hash|set|zset|list) ([[{][^]*)$/;
 const INFINITE: Readonly<Record<string, number | undefined>> = { inf: Infinity, "-inf": -Infinity };
 
 /**
- * Undefined if the text is not a collection. It may still begin with the mark, because version
+ * Undefined if the text is not a collection. It may still begin with the tag, because version
  * 0.3.0 stored a client's text unescaped.
  */
 export function parseCollection(text: string): CollectionText | undefined {
-  if (!text.startsWith(COLLECTION_MARK)) return undefined;
+  if (!text.startsWith(COLLECTION_TAG)) return undefined;
   const [, type, json = ""] = COLLECTION.exec(text.slice(1)) ?? [];
   let content: unknown;
   try {

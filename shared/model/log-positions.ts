@@ -1,4 +1,4 @@
-// High-water marks of the nodes' write-ahead logs (N11). A log position only grows, so a data
+// High watermarks of the nodes' write-ahead logs (N11). A log position only grows, so a data
 // directory that is behind the position recorded by other processes is a stale copy.
 
 /** The incarnation of a data directory, and the number of records in its log. */

@@ -66,7 +66,7 @@ export class Voter {
    */
   prepare(line: NodeRequestOf<"prepare">): PendingAnswer {
     this.#check(line.cluster, line.voter);
-    this.#checkMark(line.mark);
+    this.#checkWatermark(line.mark);
     return this.#answerVote(() => this.#withNewest(prepare(this.#control.state.voter, line.epoch, line.owner)));
   }
 
@@ -77,7 +77,7 @@ export class Voter {
    */
   accept(line: NodeRequestOf<"accept">): PendingAnswer {
     this.#check(line.cluster, line.voter);
-    this.#checkMark(line.mark);
+    this.#checkWatermark(line.mark);
     const { fence } = this.#control.state;
     const [epoch] = line.ballot;
     return this.#answerVote(() => {
@@ -160,13 +160,13 @@ export class Voter {
 
   /**
    * Refuses a request for another incarnation (N1). An old copy refuses, too: a vote is a record,
-   * and would bring it closer to its mark (N11).
+   * and would bring it closer to its watermark (N11).
    * @throws KvError WRONG_NODE
    */
-  #checkMark(mark: LogPosition | undefined): void {
+  #checkWatermark(watermark: LogPosition | undefined): void {
     const { log } = this.#control;
-    if (mark && mark[0] !== log[0]) throw new KvError("WRONG_NODE", "the request is for another incarnation");
-    if (mark?.[0] === log[0] && log[1] < mark[1])
+    if (watermark && watermark[0] !== log[0]) throw new KvError("WRONG_NODE", "the request is for another incarnation");
+    if (watermark?.[0] === log[0] && log[1] < watermark[1])
       throw new KvError("WRONG_NODE", "this node has an old copy of its data", { log });
   }
 

@@ -244,7 +244,7 @@ describe("at a coordinator", () => {
     expect(watcher.received).not.toContain("secret");
   });
 
-  test("it cannot use up the operation ids of others, nor fence their connections (A6)", async () => {
+  test("it cannot use up the operation ids of others, nor invalidate their connections (A6)", async () => {
     const shop = cluster.raw();
     await shop.ask(hello(ADMIN, { clientId: "the same" }));
     const increment = { op: "increment", key: "blog/n", operation: "first" };

@@ -1,4 +1,4 @@
-// Writes that arrive late: on a fenced connection (C14), or after their deadline (C15).
+// Writes that arrive late: on a stale connection (C14), or after their deadline (C15).
 import { expect, test } from "vitest";
 import { libraryClient } from "./workloads/library-client.ts";
 import { addMembers } from "./world/members.ts";
@@ -43,7 +43,7 @@ const WRITES: readonly Message[] = [
   { op: "atomic", changes: [{ op: "put", key: "k", value: "1" }] },
 ];
 
-test("C14: a write fences the other connections of its client, and no others", () => {
+test("C14: a write invalidates the other connections of its client, and no others", () => {
   const world = cluster();
   const [abandoned, current] = [connection(world, { clientId: "a" }), connection(world, { clientId: "a" })];
   const other = connection(world, { clientId: "b" });

@@ -35,7 +35,7 @@ export interface LocalVoterFile {
   readonly cluster: ClusterId;
   /** Missing until this voter has voted. */
   readonly record?: VoterRecord;
-  /** The high-water marks of the nodes' logs (N11). */
+  /** The high watermarks of the nodes' logs (N11). */
   readonly heard?: readonly LogPosition[];
 }
 
@@ -99,7 +99,7 @@ export class LocalVoter {
     else if (listed || !this.#isUnused) this.takeNewId(state.cluster);
   }
 
-  /** Keeps the record and the marks, which help to detect old copies (N11). */
+  /** Keeps the record and the watermarks, which help to detect old copies (N11). */
   takeNewId(cluster: ClusterId): void {
     this.#id = `coordinator:${this.#host.uuid()}`;
     this.#isUnused = true;

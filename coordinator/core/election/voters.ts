@@ -23,7 +23,7 @@ const KNOWN_ADDRESSES_MAX = 64;
 
 export class Voters {
   readonly local: LocalVoter;
-  /** The high-water marks of all nodes' logs. */
+  /** The high watermarks of all nodes' logs. */
   readonly logs = new LogPositions();
   readonly #links: Links;
   /** Where each voter was last found. */

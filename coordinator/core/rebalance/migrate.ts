@@ -58,7 +58,7 @@ export function* migrate(
   observer: MigrationObserver,
 ): Coroutine<MigrationResult> {
   const migration = newMigration(epoch, moves, givenUp);
-  // The slots are held by the collection of tombstones (N9), which takes milliseconds.
+  // The slots are held by the purge of tombstones (N9), which takes milliseconds.
   if (migration.changes.some(({ slot }) => epoch.slot(slot).state !== "open"))
     return { type: "aborted", reason: "some of its slots are held to collect tombstones" };
   let left = migration.changes;

@@ -1,5 +1,5 @@
-// Seals slots (M2): fences their old members, so that these can complete no write that the new
-// members would miss:
+// Seals slots (M2): raises the stamp at their old members, so that these can complete no write that
+// the new members would miss:
 //
 //   1. Hold: new operations on the slots wait.
 //   2. Quiesce: let running operations end, and settle those whose outcome is unknown.

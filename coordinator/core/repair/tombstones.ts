@@ -7,12 +7,13 @@
 //      the slot's journal must be newer than the tombstones.
 //   3. Purge tombstones that are older than the grace period. A node records the version, and
 //      removes them in the background.
-//   4. Reopen the slot under a new stamp, which fences every request that was sent before.
+//   4. Reopen the slot under a new stamp, so that nodes refuse every request that was sent before.
 //
 // A member that misses step 3 follows at the next comparison (compare.ts).
 //
-// All slots become due whenever a mark is old enough (version-marks.ts). Anti-entropy compares them
-// in rotation, and hands them to `collect`. A slot stays due until it is purged, or needs no purge.
+// All slots become due whenever a sample is old enough (version-samples.ts). Anti-entropy compares
+// them in rotation, and hands them to `collect`. A slot stays due until it is purged, or needs no
+// purge.
 
 import { all, type Coroutine, type Future, gather, run, sleep, wait } from "../coroutine.ts";
 import { SLOTS } from "../../../shared/limits.ts";
@@ -24,7 +25,7 @@ import { checkHoldTime, operationsEnd, seal, type SealedMembers } from "../rebal
 import { Abort, acceptedSlots, byNode, checkActive, type Migration, newMigration } from "../rebalance/steps.ts";
 import type { Epoch } from "../epoch.ts";
 import { comparableMembers, type ComparedSlot } from "./compare.ts";
-import { VersionMarks } from "./version-marks.ts";
+import { VersionSamples } from "./version-samples.ts";
 
 /** Slots that are compared and held together. Their digests block the nodes' other requests. */
 const SLOTS_AT_ONCE = 32;
@@ -45,7 +46,7 @@ interface Due {
 export class TombstoneGc {
   readonly #epoch: Epoch;
   readonly #journals: Journals;
-  readonly #marks: VersionMarks;
+  readonly #samples: VersionSamples;
   /** Tombstones up to this version are old enough. */
   #upTo: Version = ZERO;
   /** The slots that may have such tombstones. */
@@ -55,13 +56,13 @@ export class TombstoneGc {
   constructor(epoch: Epoch, journals: Journals, graceMs: number) {
     this.#epoch = epoch;
     this.#journals = journals;
-    this.#marks = new VersionMarks(epoch, graceMs);
+    this.#samples = new VersionSamples(epoch, graceMs);
   }
 
   /** For how long the slot that has waited longest has been due for a purge. 0 if none is due. */
   get overdueMs(): number {
     const [longest] = this.#due.values();
-    return longest ? this.#marks.runMs - longest.since : 0;
+    return longest ? this.#samples.runMs - longest.since : 0;
   }
 
   /** Makes the slots due from time to time, until the leadership ends. */
@@ -74,8 +75,8 @@ export class TombstoneGc {
   }
 
   #tick(): void {
-    this.#marks.tick();
-    const { expiredUpTo, runMs } = this.#marks;
+    this.#samples.tick();
+    const { expiredUpTo, runMs } = this.#samples;
     if (compare(expiredUpTo, this.#upTo) <= 0) return;
     this.#upTo = expiredUpTo;
     // Each leader begins at another slot, or short-lived ones would never reach the last.
@@ -88,7 +89,7 @@ export class TombstoneGc {
 
   /** The slots for the next attempt, which begins with their comparison. */
   nextSlots(): number[] {
-    const { runMs } = this.#marks;
+    const { runMs } = this.#samples;
     const slots: number[] = [];
     for (const [slot, due] of this.#due) {
       if (slots.length === SLOTS_AT_ONCE) break;

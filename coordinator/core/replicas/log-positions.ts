@@ -1,4 +1,4 @@
-// Tracks the high-water mark of each node's log, and which voters have stored it (N11).
+// Tracks the high watermark of each node's log, and which voters have stored it (N11).
 //
 // Nodes report their log position with each answer to a heartbeat. The leader keeps the highest
 // position of each, and its heartbeats pass the changes on to the voters, which store them. A new

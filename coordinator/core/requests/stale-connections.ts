@@ -1,4 +1,4 @@
-// Fences connections that their clients have abandoned. The kernel retransmits the bytes of a
+// Invalidates connections that their clients have abandoned. The kernel retransmits the bytes of a
 // closed connection for minutes, so a write can arrive long after its retry, or after the next
 // write of its key. A connection is stale, and its writes are refused, if:
 //
@@ -33,7 +33,7 @@ export class StaleConnectionCheck {
    * there (takeover.ts).
    */
   connected(client: ClientNumber, clientId: string | undefined, hasForeignEpoch: boolean): void {
-    if (this.#connections.has(client)) return; // a second hello must not lift the fence
+    if (this.#connections.has(client)) return; // a second hello must not revive a stale connection
     const connection: Connection = { clientId, state: hasForeignEpoch ? "stale" : "unused" };
     this.#connections.set(client, connection);
     if (clientId === undefined) return;
@@ -64,7 +64,7 @@ export class StaleConnectionCheck {
   check(client: ClientNumber): void {
     const connection = this.#connections.get(client);
     if (connection === undefined || connection.state === "writing") return;
-    if (connection.state === "unused") return this.#fenceSiblings(connection);
+    if (connection.state === "unused") return this.#invalidateSiblings(connection);
     const text = `this connection to ${this.#address} is older than its leadership, or was replaced; nothing was done: connect again`;
     throw new KvError("NOT_LEADER", text, { leader: this.#address });
   }
@@ -73,7 +73,7 @@ export class StaleConnectionCheck {
    * A client writes only after hello is answered, and never returns to an earlier connection. So
    * every connection that can still deliver one of its earlier writes is known by now.
    */
-  #fenceSiblings(connection: Connection): void {
+  #invalidateSiblings(connection: Connection): void {
     const { clientId } = connection;
     if (clientId !== undefined) for (const sibling of this.#byClientId.get(clientId) ?? []) sibling.state = "stale";
     connection.state = "writing";

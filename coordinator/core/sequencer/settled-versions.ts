@@ -1,4 +1,4 @@
-// Tracks the high-water mark up to which every write of this epoch is settled: a quorum has it, it
+// Tracks the version up to which every write of this epoch is settled: a quorum has it, it
 // had no effect, or a newer write of its key is settled (W2).
 //
 // Writes that begin between two calls of `upTo` form a group, which counts those that are still

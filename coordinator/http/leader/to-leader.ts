@@ -1,8 +1,8 @@
 // Carries the protocol messages of a forwarded request to the leader, with the client library.
 //
-// Operations on keys go through its retry loop. So a write has an operation id (C8), a fence (C14)
-// and a deadline (C15). Every other message gets a connection of its own, because closing that is
-// what ends a watch or a report of progress. It is only resent if it has had no effect.
+// Operations on keys go through its retry loop. So a write has an operation id (C8), a client id
+// (C14) and a deadline (C15). Every other message gets a connection of its own, because closing
+// that is what ends a watch or a report of progress. It is only resent if it has had no effect.
 
 import { checkFitsLine } from "../../../shared/client/connection/line-fit.ts";
 import type { Session } from "../../../shared/client/connection/session.ts";

@@ -7,7 +7,7 @@
 //
 // Members can be any bytes. If they are not UTF-8, each byte above 127 becomes a lone surrogate
 // (U+DC80 to U+DCFF), like Python's surrogateescape. No valid text has one, and JSON preserves it.
-import { COLLECTION_MARK, parseCollection } from "../../../shared/model/collection-text.ts";
+import { COLLECTION_TAG, parseCollection } from "../../../shared/model/collection-text.ts";
 import { binaryOf, doubleText, textOf } from "../resp.ts";
 
 /** All strings are binary strings (resp.ts). */
@@ -49,12 +49,12 @@ export type Stored = string | Uint8Array;
 export function encodeValue(value: Value): Stored {
   // A client's own text that looks like a collection must stay a string.
   if (typeof value === "string")
-    return (value.startsWith(COLLECTION_MARK) ? undefined : textOf(value)) ?? Buffer.from(value, "latin1");
+    return (value.startsWith(COLLECTION_TAG) ? undefined : textOf(value)) ?? Buffer.from(value, "latin1");
   const content =
     value instanceof Map
       ? Object.fromEntries([...value].map(([name, each]) => [escapeMember(name), escapeMember(each)]))
       : Array.from(value, escapeMember);
-  return `${COLLECTION_MARK}${typeOf(value)} ${JSON.stringify(content)}`;
+  return `${COLLECTION_TAG}${typeOf(value)} ${JSON.stringify(content)}`;
 }
 
 export function decodeValue(stored: Stored): Value {

@@ -1,4 +1,4 @@
-// The command retype: turns Redis strings back into the collections that they were.
+// The command retype: turns Redis strings back into the Redis collections that they were.
 //
 // The Redis port stores a collection as text, and a string that resembles one as bytes. Earlier
 // releases stored some large collections as bytes, too. The two are indistinguishable, so this
@@ -48,7 +48,7 @@ async function adoptedPrefix(context: ShellContext): Promise<string> {
   return grant?.hidden === false ? grant.prefix : "";
 }
 
-/** The collection that a value may have been, and its text. */
+/** The Redis collection that a value may have been, and its text. */
 function candidateIn(value: WireValue): (CollectionText & { readonly text: string }) | undefined {
   if (typeof value === "string" || valueBytes(value) < DAMAGED_CHARS_MIN) return undefined;
   const text = textOf(value) ?? "";

@@ -79,7 +79,7 @@ async function messageOf(context: ShellContext, args: Arguments): Promise<unknow
   const text = textOf(await valueOf(context, args));
   if (text === undefined) throw new UsageError("a message must be UTF-8", { hint: "store other bytes with put" });
   if ("text" in args.options) return text;
-  const json = text.replace(/^\uFEFF/, ""); // editors on Windows begin files with this mark
+  const json = text.replace(/^\uFEFF/, ""); // editors on Windows begin files with a BOM
   const value = jsonIn(json);
   if (value !== undefined) {
     checkExactIntegers(json);

@@ -31,7 +31,7 @@ const REDIS_FILES: readonly (readonly [start: RegExp, what: string])[] = [
 ];
 export const SERVE_REDIS_FILE =
   "start a redis-server on a copy, as docs/move-from-redis.md shows, and import its URL: ./runtime import redis://127.0.0.1:6390";
-const MARK_BYTES_MAX = 128;
+const MAGIC_BYTES_MAX = 128;
 
 const CONVERT =
   "save it as UTF-8, or convert it from its encoding, such as WINDOWS-1252 or GBK: iconv -f <encoding> -t UTF-8 old > new";
@@ -73,7 +73,7 @@ async function* textsOf(chunks: AsyncIterable<Uint8Array>, line: () => number): 
   for await (const chunk of chunks) {
     bytes = joined(bytes, chunk);
     // A short first line of a script must not wait for the next one.
-    if (decoder === undefined && bytes.length < MARK_BYTES_MAX && !bytes.includes(0x0a)) continue;
+    if (decoder === undefined && bytes.length < MAGIC_BYTES_MAX && !bytes.includes(0x0a)) continue;
     decoder ??= decoderFor(bytes);
     // Line by line, because an error does not say where it is.
     for (let end = 1; end > 0; bytes = bytes.subarray(end)) {
@@ -88,13 +88,13 @@ async function* textsOf(chunks: AsyncIterable<Uint8Array>, line: () => number): 
 }
 
 function decoderFor(start: Uint8Array): InstanceType<typeof TextDecoder> {
-  for (const [mark, what, hint] of NOT_TEXT)
-    if (mark.every((byte, index) => start[index] === byte)) throw new UsageError(`: ${what}`, { hint });
-  const text = String.fromCharCode(...start.subarray(0, MARK_BYTES_MAX));
+  for (const [magic, what, hint] of NOT_TEXT)
+    if (magic.every((byte, index) => start[index] === byte)) throw new UsageError(`: ${what}`, { hint });
+  const text = String.fromCharCode(...start.subarray(0, MAGIC_BYTES_MAX));
   for (const [pattern, what] of REDIS_FILES)
     if (pattern.test(text)) throw new UsageError(`: ${what}`, { hint: SERVE_REDIS_FILE });
-  const mark = (start[0] ?? 0) * 256 + (start[1] ?? 0);
-  const encoding = mark === 0xfffe ? "utf-16le" : mark === 0xfeff ? "utf-16be" : "utf-8";
+  const bom = (start[0] ?? 0) * 256 + (start[1] ?? 0);
+  const encoding = bom === 0xfffe ? "utf-16le" : bom === 0xfeff ? "utf-16be" : "utf-8";
   return new TextDecoder(encoding, { fatal: true }); // it removes the byte-order mark
 }
 

@@ -1,6 +1,6 @@
 // Finds out whether a commit with an unknown outcome has added its messages (S3).
 //
-// First a fence: a transaction on the head queues behind the commit, and shuts out a copy that is
+// First a barrier: a transaction on the head queues behind the commit, and shuts out a copy that is
 // still on its way (C14). Then the chunks are read from the head backwards, until one is the
 // commit's own, or is older than the commit.
 import { KvError } from "../../errors.ts";
@@ -33,7 +33,7 @@ export type Finding = { readonly version: string; readonly id: number } | "absen
 export async function lookUp(store: StreamStore, lost: LostCommit, timeoutMs: number): Promise<Finding> {
   const { id, stream, count, after } = lost;
   const options = { consistency: "quorum", timeoutMs } as const;
-  await fence(store, stream, timeoutMs);
+  await barrier(store, stream, timeoutMs);
   let lastId = headOf(stream, await store.client.get(headKey(stream), options));
   for await (const entry of chunksFrom(store, stream, lastId, timeoutMs)) {
     const { key, version } = entry;
@@ -49,7 +49,7 @@ export async function lookUp(store: StreamStore, lost: LostCommit, timeoutMs: nu
 }
 
 /** It does not matter whether the check holds. */
-async function fence(store: StreamStore, stream: string, timeoutMs: number): Promise<void> {
+async function barrier(store: StreamStore, stream: string, timeoutMs: number): Promise<void> {
   const checks = [{ key: headKey(stream), version: null }];
   await attempt(store.commit({ checks, changes: [], operation: undefined }, { timeoutMs }));
 }

@@ -28,7 +28,7 @@ export class WatchBudget {
 
   /**
    * Whether the budget is used up, and this watch has more than its share of it.
-   * @param part Of the budget, for a low-water mark.
+   * @param part Of the budget, for a lower threshold.
    */
   isExceededBy(watch: object, part = 1): boolean {
     const bytesMax = BYTES_MAX * part;

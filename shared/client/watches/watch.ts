@@ -27,7 +27,7 @@ export interface Change {
   readonly cursor: string | undefined;
 }
 
-/** The high-water marks of buffered changes. Above either, the watch is paused. */
+/** The limits of buffered changes. Above either, the watch is paused. */
 const WAITING_MAX = 10_000;
 const WAITING_BYTES_MAX = 16 * 1024 * 1024;
 /** The memory of a change, besides its key and value. */
@@ -198,7 +198,7 @@ export class Watch implements AsyncIterable<Change>, Disposable {
     return this.#batch.changes.size + (this.#next?.changes.size ?? 0);
   }
 
-  /** @param part Of the high-water marks. */
+  /** @param part Of the limits. */
   #isAbove(part: number): boolean {
     return this.#waitingCount > WAITING_MAX * part || this.#waitingBytes > WAITING_BYTES_MAX * part;
   }

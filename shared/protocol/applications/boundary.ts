@@ -91,7 +91,7 @@ function forbidden(text: string): KvError {
 }
 
 // The leader remembers operation ids and client ids for the whole cluster (C8, C14). Each
-// application has its own range of them, or it could use up or fence those of another (A6).
+// application has its own range of them, or it could use up or invalidate those of another (A6).
 
 const DEL = 0x7f;
 const SLASH = 0x2f;

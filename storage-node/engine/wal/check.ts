@@ -20,7 +20,7 @@ export interface CheckedLog {
   readonly last: number;
   /** The segments up to this one are from before the start, so they may end with a torn write. */
   readonly recovered: number;
-  /** Whether no write has begun after `last`. It would overwrite the end mark. */
+  /** Whether no write has begun after `last`. It would overwrite the terminator. */
   readonly isAtRest: () => boolean;
 }
 
@@ -35,11 +35,11 @@ export function* checkLog(log: CheckedLog): Check<string | undefined> {
     while (batch < log.last && (yield* reader.takeBatch(batch + 1))) batch++;
     if (batch === log.last && !log.isAtRest()) break;
     if (reader.offset > 0) gap = undefined;
-    const mark = log.read(segment, reader.offset, HEADER_BYTES);
-    if (readBatch(mark, 0, segment).kind === "end") continue;
+    const terminator = log.read(segment, reader.offset, HEADER_BYTES);
+    if (readBatch(terminator, 0, segment).kind === "end") continue;
     const fault = `${segmentName(segment)} is unreadable at byte ${reader.offset}`;
     // Recovery overwrites the header of a torn write with zeros.
-    if (segment > log.recovered || mark.some((byte) => byte !== 0)) return gap ?? fault;
+    if (segment > log.recovered || terminator.some((byte) => byte !== 0)) return gap ?? fault;
     gap ??= fault;
   }
   return batch >= log.last ? undefined : (gap ?? `the log lacks batch ${batch + 1}`);

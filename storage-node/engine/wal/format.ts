@@ -1,10 +1,10 @@
-// The on-disk format of the write-ahead log. A segment is a sequence of batches and an end mark:
+// The on-disk format of the write-ahead log. A segment is a sequence of batches and a terminator:
 //
 //   [magic 4][segment 4][batch number 6][records before it 6]
 //   [records 4][payload length 4][CRC-32 4][payload …]
 //
-// The end mark is a header without payload. A batch and the mark after it are one write, so the
-// mark always shows where the log ends. Anything else in its place is damage. The bytes after it
+// The terminator is a header without payload. It shares one write with the batch before it, so it
+// always shows where the log ends. Anything else in its place is damage. The bytes after it
 // are zeros or left over from an older segment, and are ignored.
 //
 // The checksum covers the header and the payload. The header has the numbers of the segment and of
@@ -12,7 +12,7 @@
 
 import { crc32 } from "node:zlib";
 
-/** Size of a header, and of an end mark. */
+/** Size of a header, and of a terminator. */
 export const HEADER_BYTES = 32;
 
 const CRC_AT = 28;
@@ -36,22 +36,22 @@ type BatchOrEnd =
   | { readonly kind: "bad" };
 
 /**
- * Adds the header and the end mark to a batch. The payload must begin at `HEADER_BYTES` and end at
- * `end`, with space for the end mark after it. The first `end + HEADER_BYTES` bytes are then ready
- * to be written.
+ * Adds the header and the terminator to a batch. The payload must begin at `HEADER_BYTES` and end
+ * at `end`, with space for the terminator after it. The first `end + HEADER_BYTES` bytes are then
+ * ready to be written.
  */
 export function sealBatch(bytes: Buffer, end: number, header: BatchHeader): void {
   putHeader(bytes, 0, BATCH_MAGIC, header, end - HEADER_BYTES);
-  const mark = {
+  const terminator = {
     segment: header.segment,
     number: header.number + 1,
     position: header.position + header.records,
     records: 0,
   };
-  putHeader(bytes, end, END_MAGIC, mark, 0);
+  putHeader(bytes, end, END_MAGIC, terminator, 0);
 }
 
-/** A segment without batches: just the end mark. */
+/** A segment without batches: just the terminator. */
 export function emptySegment(segment: number): Buffer {
   const bytes = Buffer.alloc(HEADER_BYTES);
   putHeader(bytes, 0, END_MAGIC, { segment, number: 0, position: 0, records: 0 }, 0);
@@ -121,7 +121,7 @@ export function findLaterBatch(
   return undefined;
 }
 
-/** Where the segment's own bytes end at the latest: at an end mark, or at a batch of an older one. */
+/** Where the segment's own bytes end at the latest: at a terminator, or a batch of an older one. */
 export function findEnd(bytes: Buffer, offset: number): number {
   const start = headerStart(END_MAGIC, 0).subarray(0, 2); // the same for a batch
   for (let at = bytes.indexOf(start, offset); at >= 0; at = bytes.indexOf(start, at + 1)) {

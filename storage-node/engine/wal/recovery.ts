@@ -106,7 +106,7 @@ interface LogEnd {
   readonly segment: number;
   /** Where the last batch begins. */
   readonly offset: number;
-  /** The last batch and its end mark. */
+  /** The last batch and its terminator. */
   readonly bytes: Buffer;
 }
 

@@ -113,8 +113,8 @@ export class Segments {
   #isDamaged({ number }: Segment): boolean {
     const { files, directory } = this.#options;
     try {
-      const mark = files.readPart?.(join(directory, segmentName(number)), 0, HEADER_BYTES);
-      return mark?.equals(emptySegment(number)) === false;
+      const terminator = files.readPart?.(join(directory, segmentName(number)), 0, HEADER_BYTES);
+      return terminator?.equals(emptySegment(number)) === false;
     } catch {
       return false; // too many open files, for example
     }
@@ -267,7 +267,7 @@ export class Segments {
   }
 
   async #writeZeros(file: DurableFile, bytes: number): Promise<void> {
-    assert(bytes >= HEADER_BYTES, "a segment holds at least its end mark");
+    assert(bytes >= HEADER_BYTES, "a segment holds at least its terminator");
     for (let offset = 0; offset < bytes && !this.#closed; offset += ZEROS.length) {
       await this.#write(file, ZEROS.subarray(0, Math.min(ZEROS.length, bytes - offset)), offset);
     }

@@ -55,7 +55,7 @@ interface Expected {
   /** From releases with applications. These have streams and an embedded store, too. */
   readonly tokens?: Tokens;
   readonly store?: { readonly data: Entries; readonly tokens: Tokens };
-  /** From releases that store marks for purges: a key whose tombstone is older than the last one. */
+  /** From releases that store version samples: a key whose tombstone is older than the last one. */
   readonly due?: string;
 }
 
@@ -183,13 +183,13 @@ describe.each(RELEASES)("%s", (release) => {
     });
 
     if (due !== undefined)
-      test("N9: have the marks of the release, so its old tombstones are purged at once", async () => {
+      test("N9: have the version samples of the release, so its old tombstones are purged at once", async () => {
         await using session = await openSession(address, PATIENT);
         const copiesOf = async (key: string): Promise<unknown[]> =>
           (await session.call({ op: "where", key })).replicas.map(({ status, version }) => version ?? status);
         await expect.poll(() => copiesOf(due)).toEqual(["ok", "ok"]);
         const version: unknown = expect.stringMatching(/^\d+\.\d+$/);
-        expect(await copiesOf("orders~1"), "deleted after the last mark").toEqual([version, version]);
+        expect(await copiesOf("orders~1"), "deleted after the last sample").toEqual([version, version]);
       });
 
     test("keep sorted keys in order", async () => {

@@ -65,8 +65,9 @@ export class ReplacedDisks {
     const { disk: present } = this.#node(member.address);
     const original = pick(random, [present, present, ...earlier]);
     const copy = original.copy(between(random, 1, original.position));
-    copy.mark = lowestMark(world, copy);
-    const isNoticed = copy.control.identity.id === member.id && copy.position + copy.control.positionOffset < copy.mark;
+    copy.watermark = lowestWatermark(world, copy);
+    const isNoticed =
+      copy.control.identity.id === member.id && copy.position + copy.control.positionOffset < copy.watermark;
     if (!isNoticed) return this.#startEmpty(member); // what `--restored` does
     const free = [...world.nodes.keys()].find((at) => !members.some(({ address }) => address === at));
     const address = pick(random, [member.address, free ?? member.address]);
@@ -161,13 +162,13 @@ function canRecover(world: World, state: ClusterState): boolean {
 }
 
 /** The log position that all other voters have recorded, today's and the copy's. */
-function lowestMark({ lineage, nodes, coordinators }: World, { control: { identity, voter } }: Disk): number {
+function lowestWatermark({ lineage, nodes, coordinators }: World, { control: { identity, voter } }: Disk): number {
   const states = [...(lineage?.candidates ?? []), ...(voter?.state ? [decodeState(voter.state)] : [])];
   if (states.some(({ voters }) => voters.length <= 1)) return 0;
   const others = states.flatMap(({ voters }) => voters).filter(({ id }) => id !== identity.id);
-  const marks = others.map(({ id, address }) => {
+  const watermarks = others.map(({ id, address }) => {
     const file = [...coordinators.values()].find(({ voterFile }) => voterFile?.seat === id)?.voterFile;
     return new Map(file?.heard ?? nodes.get(address)?.disk.control.heard).get(identity.incarnation) ?? 0;
   });
-  return Math.min(...marks);
+  return Math.min(...watermarks);
 }

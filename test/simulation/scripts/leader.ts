@@ -157,7 +157,7 @@ export const LEADER_SCRIPTS: Scripts = {
     withoutRule: "keys missing",
   },
 
-  // The client has no id, so C14 does not fence its first attempt.
+  // The client has no id, so C14 does not refuse its first attempt.
   "C8-late": {
     run(cluster) {
       const first = { op: "delete", key: KEY, ifValue: "new", operation: "a:1" };

@@ -14,7 +14,7 @@ function restartLeader({ world }: ScriptedCluster, whileDown: () => void): void 
 
 export const PURGE_SCRIPTS: Scripts = {
   // An embedded store is opened again and again, each time for less than the grace period.
-  "N9-marks": {
+  "N9-samples": {
     alone: true,
     members: 1,
     collectAfterMs: GRACE_MS,
@@ -57,7 +57,7 @@ export const PURGE_SCRIPTS: Scripts = {
       const retry = retryOf(cluster, increment);
       cluster.must(increment);
       cluster.must({ op: "delete", key: KEY });
-      world.runFor(GRACE_MS * 0.6); // until the next mark
+      world.runFor(GRACE_MS * 0.6); // until the next sample
       restartLeader(cluster, () => {
         for (const node of [A, B, C]) world.crashNode(node);
         for (const { process } of [...world.nodes.values(), ...world.coordinators.values()])

@@ -276,7 +276,7 @@ export const STREAM_SCRIPTS: Scripts = {
 
   // The journal reaches the nodes after the timeout, and the leader dies before it can withdraw it.
   // Meanwhile the client reads the old head from the nodes.
-  "S3-fence": {
+  "S3-barrier": {
     run(cluster) {
       const { world } = cluster;
       cluster.startStandby();

@@ -21,7 +21,7 @@ beforeAll(async () => {
   cluster = await startCluster();
   kv = await cluster.connect(PATIENT);
   queue = new QueueRegistry(Promise.resolve(kv)).queue("bull:mail");
-  await add(); // creates the fence
+  await add(); // creates the guard key
 });
 afterAll(() => cluster.close());
 
@@ -49,7 +49,7 @@ test("a job whose reply is lost is added exactly once", async () => {
   expect(await queue.keys("wait/")).toHaveLength(before.length + 1);
 });
 
-test("a commit that arrives after it was fenced off changes nothing", async () => {
+test("a commit that arrives after its guard key was rewritten changes nothing", async () => {
   const before = await queue.keys("wait/");
   let late: (() => Promise<Committed>) | undefined;
   loseReply(async (commit) => (late = commit));

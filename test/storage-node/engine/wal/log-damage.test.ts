@@ -148,7 +148,7 @@ describe("recovery", () => {
       const damaged = replay(whole().set(first.path, bytes));
       const hit = first.batches.find(({ end }) => at < end);
       if (hit) expect(await damaged, `byte ${at}`).toMatchObject(without(hit.position, 1));
-      // Only the end mark is damaged. Nothing is missing, because the next segment has the next
+      // Only the terminator is damaged. Nothing is missing, because the next segment has the next
       // batch.
       else expect(await damaged, `byte ${at}`).toMatchObject({ replayed: records, gaps: [] });
     }

@@ -1,4 +1,4 @@
-// Removes jobs: `remove`, `drain`, `clean`, `obliterate`, and the collection of orphaned keys.
+// Removes jobs: `remove`, `drain`, `clean`, `obliterate`, and the cleanup of orphaned keys.
 //
 // Bulk removal is not atomic. Each job is a mutation of its own, and the batcher groups them.
 

@@ -5,7 +5,7 @@
 
 const PAGE_KEYS = 1_000;
 const KEYS_MAX = 10 * PAGE_KEYS;
-/** The low-water mark: below it, the cache refills in the background. */
+/** Below this size, the cache refills in the background. */
 const KEYS_MIN = PAGE_KEYS / 4;
 
 export class HeadCache {

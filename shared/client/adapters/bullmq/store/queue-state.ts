@@ -11,7 +11,7 @@ import type { KvClient } from "../../../client.ts";
 import type { Change } from "../../../watches/watch.ts";
 import { Clock } from "./clock.ts";
 import { type ClientSource, Connection, rethrow } from "./connection.ts";
-import { Fences } from "./fences.ts";
+import { GuardKeys } from "./guard-keys.ts";
 import { CLIENT_INTERNALS } from "../../../connection/client-internals.ts";
 import { checkQueue } from "./limits.ts";
 import { HeadCache } from "./head-cache.ts";
@@ -57,27 +57,27 @@ interface StoredEvents {
   readonly ttlMs: number;
 }
 
-/** The queues of one client, and the read cache and fences that they share. */
+/** The queues of one client, and the read cache and guards that they share. */
 export class QueueRegistry {
   /** Identifies this process in keys. */
   readonly process = randomUUID().slice(0, 8);
   readonly connection: Connection;
   readonly cache: VersionedCache;
   readonly clock: Clock;
-  readonly fences: Fences;
+  readonly guards: GuardKeys;
   /** Weak, because a process may use any number of queues over time, such as one per user. */
   readonly #queues = new Map<string, WeakRef<QueueState>>();
   readonly #collected = new FinalizationRegistry<string>((key) => {
     if (this.#queues.get(key)?.deref()) return;
     this.#queues.delete(key);
-    this.fences.invalidate(this.fences.keyOf(key));
+    this.guards.invalidate(this.guards.keyOf(key));
   });
 
   constructor(source: ClientSource) {
     this.connection = new Connection(source);
     this.cache = new VersionedCache(this.connection);
     this.clock = new Clock(this.connection);
-    this.fences = new Fences(this.connection, this.process);
+    this.guards = new GuardKeys(this.connection, this.process);
   }
 
   get kv(): Promise<KvClient> {

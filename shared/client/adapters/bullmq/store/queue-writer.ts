@@ -7,7 +7,7 @@
 // several times.
 //
 // Each transaction also writes a unique event key, which notifies other processes. If the reply is
-// lost, that key shows whether the transaction committed (fences.ts).
+// lost, that key shows whether the transaction committed (guard-keys.ts).
 
 import { allSettled } from "../../../../all-settled.ts";
 import { KvError } from "../../../../errors.ts";
@@ -29,14 +29,14 @@ import {
 } from "./schema.ts";
 import type { Clock } from "./clock.ts";
 import { type Connection, RETRY_MS, undefinedIfForbidden, unreachable } from "./connection.ts";
-import type { Fences } from "./fences.ts";
+import type { GuardKeys } from "./guard-keys.ts";
 import { QUORUM, type VersionedCache, Tx, type Versioned } from "./transaction.ts";
 
 /** Other processes cache these keys, so the event record lists changes to them. */
 const ANNOUNCED = /^(?:wait|delayed)\/|^meta$/;
 /** Index keys, which have no value. */
 const PLACE = /~(?:wait|delayed|children|completed|failed)\//;
-/** Reserves capacity for the fence and the event keys. */
+/** Reserves capacity for the guard and the event keys. */
 const KEYS_MAX = ATOMIC_KEYS_MAX - 4;
 const RUNS_MAX = 100;
 /** After this many runs, mutations skip optional work, such as claiming the next job. */
@@ -75,7 +75,7 @@ interface Outage {
 
 /** A transaction whose reply was lost. */
 interface Doubt {
-  readonly fence: string;
+  readonly guard: string;
   readonly eventKey: string;
   readonly commits: readonly Commit[];
 }
@@ -102,7 +102,7 @@ interface Shared {
   readonly cache: VersionedCache;
   readonly clock: Clock;
   readonly connection: Connection;
-  readonly fences: Fences;
+  readonly guards: GuardKeys;
   readonly process: string;
 }
 
@@ -111,7 +111,7 @@ export class QueueWriter {
   readonly #clock: Clock;
   readonly #connection: Connection;
   readonly #queueKey: string;
-  readonly #fences: Fences;
+  readonly #guards: GuardKeys;
   readonly #process: string;
   readonly #onCommit: (commit: Commit) => void;
   readonly #onConflict: (conflict: Conflict) => void;
@@ -127,7 +127,7 @@ export class QueueWriter {
    * @param onConflict Called when the cache has the key's latest value
    */
   constructor(
-    { cache, clock, connection, fences, process }: Shared,
+    { cache, clock, connection, guards, process }: Shared,
     queueKey: string,
     onCommit: (commit: Commit) => void,
     onConflict: (conflict: Conflict) => void,
@@ -137,7 +137,7 @@ export class QueueWriter {
     this.#clock = clock;
     this.#connection = connection;
     this.#queueKey = queueKey;
-    this.#fences = fences;
+    this.#guards = guards;
     this.#process = process;
     this.#onCommit = onCommit;
   }
@@ -205,7 +205,7 @@ export class QueueWriter {
 
   /** Rereads what a conflict has shown to be stale. */
   async #refresh({ reads }: Batch, key: string, run: number): Promise<void> {
-    if (this.#fences.invalidate(key)) return this.#listed.clear(); // the queue may be obliterated
+    if (this.#guards.invalidate(key)) return this.#listed.clear(); // the queue may be obliterated
     // A conflict names one key. If many are stale, each would cost another run.
     const stale = run % REREAD_RUNS === 0 ? [key, ...reads.keys()] : [key];
     for (const name of stale) this.#cache.invalidate(name);
@@ -213,15 +213,15 @@ export class QueueWriter {
     this.#onConflict({ key, read: reads.get(key)?.value, isRepeated: run > CONTENDED_RUNS });
   }
 
-  /** Reads the cluster's time from the expiry of this process's fence. */
+  /** Reads the cluster's time from the expiry of this process's guard. */
   async #sampleClock(): Promise<void> {
     const kv = await this.#connection.connectOnce();
-    const fence = this.#fences.keyOf(this.#queueKey);
+    const guard = this.#guards.keyOf(this.#queueKey);
     // A cluster that cannot sort refuses `from`, before anything is written to it.
-    const options = { prefix: fence, from: "", pageKeys: 1, values: true };
+    const options = { prefix: guard, from: "", pageKeys: 1, values: true };
     while (!(await this.#clock.sample(async () => (await kv.scanPage(options)).entries[0]))) {
       this.#listed.clear(); // another process may have obliterated the queue
-      await this.#fences.raise(fence);
+      await this.#guards.rewrite(guard);
     }
   }
 
@@ -274,8 +274,8 @@ export class QueueWriter {
       throw new KvError("TOO_LARGE", "the batch is too large"); // the batcher splits it
     for (const { queueKey } of commits) if (!this.#listed.has(queueKey)) await this.#ensureListed(queueKey);
     const firstQueue = commits[0]?.queueKey as string;
-    const fence = this.#fences.keyOf(firstQueue);
-    atomic.check(fence, await this.#fences.version(fence));
+    const guard = this.#guards.keyOf(firstQueue);
+    atomic.check(guard, await this.#guards.version(guard));
 
     let version: string;
     try {
@@ -283,7 +283,7 @@ export class QueueWriter {
     } catch (error) {
       if (!(error instanceof KvError) || error.outcome !== "unknown") throw error;
       for (const { key } of writes) this.#cache.invalidate(key);
-      const doubt = { fence, eventKey: eventKeyOf(firstQueue), commits };
+      const doubt = { guard, eventKey: eventKeyOf(firstQueue), commits };
       this.#doubt = doubt;
       const retry = { pauseMs: PAUSE_MS, deadlineAtMs: monotonicMs() + RETRY_MS };
       const isCommitted = await retryTransient(() => this.#resolveDoubt(doubt), retry).catch(() => undefined);
@@ -311,11 +311,11 @@ export class QueueWriter {
   }
 
   /**
-   * Resolves an unknown outcome: fences the transaction off, then checks for its event key.
+   * Resolves an unknown outcome: rewrites the guard key, then checks for the event key.
    * @returns whether it has committed
    */
-  async #resolveDoubt({ fence, eventKey, commits }: Doubt): Promise<boolean> {
-    await this.#fences.raise(fence);
+  async #resolveDoubt({ guard, eventKey, commits }: Doubt): Promise<boolean> {
+    await this.#guards.rewrite(guard);
     const isCommitted = (await (await this.#connection.connectOnce()).get(eventKey, QUORUM)) !== null;
     this.#doubt = undefined;
     if (isCommitted) for (const commit of commits) this.#onCommit(commit);
