@@ -17,6 +17,7 @@ import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { build } from "rolldown";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { brokenLinks, readPages } from "../../docs/links.ts";
 import { variants } from "../../support/long.ts";
 import { buildProgram, programEnv } from "../../support/processes/node-process.ts";
 
@@ -105,6 +106,13 @@ test("it holds programs, library and types, and neither sources, tests nor anyth
   expect(all).toContain("dist/coordinator/http/console/static/index.html");
   // It compiles its WebAssembly module when it is loaded.
   run(process.execPath, [path.join(installed, "dist/coordinator/redis/lua/vm.js")], project);
+});
+
+test.each(["holdfast", "holdfast-client"])("every link and picture in %s leads somewhere", (name) => {
+  const root = path.join(project, "node_modules", name);
+  const pages = readPages(root);
+  expect(pages.map((page) => page.path)).toContain("README.md");
+  expect(brokenLinks(root, pages), "name a file that the package lacks in a code span").toEqual([]);
 });
 
 test("with source maps, a stack trace names the modules of the bundle", () => {
