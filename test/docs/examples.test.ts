@@ -16,7 +16,7 @@ import { HAS_PACKAGES, PACKAGES } from "../clients/packages.ts";
 import { PATIENT } from "../support/patient.ts";
 import { freePort } from "../support/ports.ts";
 import type { CodeBlock } from "./markdown.ts";
-import { type Example, examplesOf, ROOT, Terminal } from "./terminal.ts";
+import { type Example, examplesOf, programOf, ROOT, Terminal } from "./terminal.ts";
 
 const inDocs = (...names: string[]): string[] => names.map((name) => `docs/${name}.md`);
 const CHAPTERS = {
@@ -31,12 +31,11 @@ const CHAPTERS = {
     "locks",
     "watches",
     "streams",
-    "recipes",
     "errors",
     "tracing",
     "testing",
   ),
-  adapters: inDocs("schemas", "adapters"),
+  adapters: inDocs("schemas", "collections", "recipes", "adapters"),
   http: inDocs("http"),
   applications: inDocs("applications"),
   operations: inDocs(
@@ -50,6 +49,8 @@ const CHAPTERS = {
     "etcd",
   ),
 };
+/** On these pages, each `ts` block continues the one before. */
+const CONTINUOUS = inDocs("collections");
 /** `console` and `text` show what cannot run here, such as Docker; `json` shows answers. */
 const LANGUAGES = ["sh", "ts", "console", "text", "json"];
 const has = (tool: string): boolean => spawnSync(tool, ["--version"]).error === undefined;
@@ -69,7 +70,12 @@ beforeAll(async () => {
 afterAll(() => terminal[Symbol.asyncDispose]());
 
 function chapters(): { readonly chapter: string; readonly blocks: readonly Example[] }[] {
-  return Object.entries(CHAPTERS).map(([chapter, pages]) => ({ chapter, blocks: pages.flatMap(examplesOf) }));
+  return Object.entries(CHAPTERS).map(([chapter, pages]) => ({ chapter, blocks: pages.flatMap(blocksOf) }));
+}
+
+function blocksOf(page: string): Example[] {
+  const blocks = examplesOf(page);
+  return CONTINUOUS.includes(page) ? [...blocks.filter(({ language }) => language !== "ts"), programOf(page)] : blocks;
 }
 
 /** The cluster of the examples has ./data. */

@@ -41,6 +41,12 @@ export function examplesOf(page: string): Example[] {
   return codeBlocks({ path: page, text }).map((block) => ({ ...block, at: `${page}:${block.line}` }));
 }
 
+/** All `ts` blocks of a page, joined into one. */
+export function programOf(page: string): Example {
+  const blocks = examplesOf(page).filter(({ language }) => language === "ts");
+  return { language: "ts", text: blocks.map(({ text }) => text).join("\n"), line: 1, at: page };
+}
+
 /** The commands in all blocks of a page. It takes their number, so that a new one gets a test. */
 export function commandsOf(page: string, count: number): string[] {
   const blocks = examplesOf(page).map(({ text }) => text.replaceAll("\\\n", ""));
