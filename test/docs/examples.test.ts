@@ -50,7 +50,7 @@ const CHAPTERS = {
   ),
 };
 /** On these pages, each `ts` block continues the one before. */
-const CONTINUOUS = inDocs("collections");
+const CONTINUOUS = ["README.md", "docs/collections.md"];
 /** `console` and `text` show what cannot run here, such as Docker; `json` shows answers. */
 const LANGUAGES = ["sh", "ts", "console", "text", "json"];
 const has = (tool: string): boolean => spawnSync(tool, ["--version"]).error === undefined;
@@ -82,8 +82,8 @@ function blocksOf(page: string): Example[] {
 const withOwnStore = (text: string): string => text.replaceAll('open("./data"', 'open("./store"');
 
 test.for(chapters())("the $chapter examples work, and print what they say", async ({ chapter, blocks }, { skip }) => {
-  if (chapter === "adapters" && !HAS_PACKAGES) skip("test/clients/install brings the packages");
   await runShell(blocks);
+  if (["readme", "adapters"].includes(chapter) && !HAS_PACKAGES) skip("test/clients/install brings the packages");
   await runTypeScript(path.join(folder, chapter), blocks);
 });
 

@@ -7,11 +7,13 @@ import path from "node:path";
 import { promisify } from "node:util";
 import { expect, test } from "vitest";
 import { ownVersion } from "../../shared/process/command-line.ts";
+import { HAS_PACKAGES, PACKAGES } from "../clients/packages.ts";
 import { longTest } from "../support/long.ts";
-import { examplesOf, ROOT, Terminal } from "./terminal.ts";
+import { examplesOf, programOf, ROOT, Terminal } from "./terminal.ts";
 
-const APP = examplesOf("README.md").find(({ language }) => language === "ts")?.text ?? "";
-const ORDER = "{ user: 'eve', item: 'tea' }\n";
+const FIRST_LINES = examplesOf("README.md")[0]?.text ?? "";
+const APP = programOf("README.md").text;
+const PRINTED = "hello\ncoffee\n";
 
 function runApp(terminal: Terminal, program: string): Promise<string> {
   fs.writeFileSync(path.join(terminal.folder, "app.mjs"), program);
@@ -27,30 +29,37 @@ function withConnect(): string {
   return program;
 }
 
-test("the README's program grows into a cluster, and goes back to open", async () => {
+test("the README begins with a program of four lines, which ends by itself", async () => {
   await using terminal = await Terminal.open();
+  expect(FIRST_LINES.trimEnd().split("\n")).toHaveLength(4);
+  expect(await runApp(terminal, FIRST_LINES)).toBe("hello\n");
+});
+
+test.skipIf(!HAS_PACKAGES)("the README's program grows into a cluster, and goes back to open", async () => {
+  await using terminal = await Terminal.open();
+  fs.symlinkSync(path.join(PACKAGES, "zod"), path.join(terminal.folder, "node_modules/zod"));
   const [, , up, read] = terminal.commandsOf("README.md", 4);
   const [grow, , ...back] = terminal.commandsOf("docs/grow.md", 6);
   expect(up).toBe(grow);
-  expect(await runApp(terminal, APP)).toBe(ORDER);
+  expect(await runApp(terminal, APP)).toBe(PRINTED);
 
   expect(await terminal.shell(`${grow} 2>&1`)).toContain("The store is now a cluster, with 3 copies on 3 nodes.");
-  expect(await terminal.shell(read)).toContain('1 {"user":"eve","item":"tea"}');
+  expect(await terminal.shell(read)).toContain('1 {"sold":"tea"}');
   await expect.poll(() => terminal.shell("npx holdfast status --json")).toMatch(/"standbys":\[[^\]]/);
-  expect(await runApp(terminal, withConnect())).toBe(ORDER);
+  expect(await runApp(terminal, withConnect())).toBe(PRINTED);
 
   await terminal.shell(back.join("\n"));
-  expect(await runApp(terminal, APP.replace("console.log(value)", "console.log(await mails.count())"))).toBe("3\n");
+  const counts = 'console.log(await mails.count(), await orders.count("byUser", { user: "eve" }));';
+  expect(await runApp(terminal, APP.replace("await mails.close();", `${counts} $&`))).toBe(`${PRINTED}3 3\n`);
 });
 
 longTest("a store in another directory grows where it is", async () => {
   await using terminal = await Terminal.open();
-  const [read] = terminal.commandsOf("README.md", 4).slice(-1);
   const [, grow = ""] = terminal.commandsOf("docs/grow.md", 6);
-  await runApp(terminal, APP.replace("./data", "./shop"));
+  await runApp(terminal, FIRST_LINES.replace("./data", "./shop"));
   await terminal.shell(grow.replace("/var/lib/shop", `${terminal.folder}/shop`));
   expect(fs.lstatSync(path.join(terminal.folder, "data/up")).isSymbolicLink()).toBe(true);
-  expect(await terminal.shell(read)).toContain('"eve"');
+  expect(await terminal.shell("npx holdfast get greeting")).toContain("hello");
 });
 
 test("the pages install the file that npm pack makes", () => {
@@ -72,7 +81,7 @@ longTest("the README installs the package, and its program runs", async () => {
   await using terminal = await Terminal.open();
   const [pack, install] = terminal.commandsOf("README.md", 4);
   fs.writeFileSync(path.join(terminal.folder, "app.mjs"), APP);
-  expect(await inClone(terminal, [pack, install, "mv ../app.mjs .", "node app.mjs"])).toContain(ORDER);
+  expect(await inClone(terminal, [pack, install, "mv ../app.mjs .", "node app.mjs"])).toContain(PRINTED);
 });
 
 longTest("install.md installs the package in an application, and globally", async () => {
