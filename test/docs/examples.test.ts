@@ -222,6 +222,7 @@ async function runTypeScript(at: string, blocks: readonly CodeBlock[]): Promise<
 /** An example that does not connect for itself uses `kv`, as docs/client.md says. */
 function program(example: string): string {
   if (/\bkv = /.test(example)) return example;
-  const connected = `import { connect } from "holdfast";\nconst kv = await connect("127.0.0.1:${terminal.withOwnPorts("7401")}");`;
+  const address = terminal.withOwnPorts("127.0.0.1:7401");
+  const connected = `import { connect } from "holdfast";\nconst kv = await connect("${address}", ${JSON.stringify(PATIENT)});`;
   return `${connected}\n${example}\nawait kv.close();\n`;
 }
