@@ -67,14 +67,20 @@ export function startOpen(systems: Systems): Contestant {
 }
 
 /** With its usual settings, and at its best. */
-export function startSqlites(systems: Systems, { note }: Plan): Contestant[] {
+export function startSqlites(
+  systems: Systems,
+  { note }: Plan,
+  names: readonly ("sqlite" | "tuned sqlite")[] = ["sqlite", "tuned sqlite"],
+): Contestant[] {
   const version = sqliteVersion();
   if (version === undefined) note(NO_SQLITE);
   if (version === undefined) return [];
-  const start = (name: string, settings: string): Contestant =>
-    systems.inProcess("sqlite", { name, version: `${version}, WAL, synchronous=FULL${settings}: on its disk` });
-  const tuned = start("tuned sqlite", ", locking_mode=EXCLUSIVE, mmap_size");
-  return [start("sqlite", ""), { ...tuned, target: { ...tuned.target, tuned: true } }];
+  return names.map((name) => {
+    const tuned = name === "tuned sqlite";
+    const settings = `WAL, synchronous=FULL${tuned ? ", locking_mode=EXCLUSIVE, mmap_size" : ""}`;
+    const store = systems.inProcess("sqlite", { name, version: `${version}, ${settings}: on its disk` });
+    return tuned ? { ...store, target: { ...store.target, tuned } } : store;
+  });
 }
 
 function batched(store: Contestant): Contestant {

@@ -7,6 +7,7 @@ export const BASELINE = "test/bench/baseline.json";
 export const USAGE = `usage: npm run bench -- [--quick] [--only text] [--alone] [--rounds 4] [--seconds 3] [--json file] [--check [file]]
        npm run bench -- --against dir [--quick] [--only text] [--rounds 4] [--seconds 3]
        npm run bench -- --only growth [--keys 10000,100000,1000000] [--nodes 1,3,5] [--values 100,1024,65536]
+       npm run bench -- --only collections [--keys 10000,100000,1000000] [--rounds 4]
        npm run bench -- --only greedy [--against dir] [--seconds 8]
        npm run bench -- --only redis-benchmark --against dir [--rounds 4] [--seconds 3]
        npm run bench -- --only idle [--against dir] | --only scrub | --only applications | --only streams [--rounds 4] [--seconds 3]

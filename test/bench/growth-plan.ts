@@ -40,6 +40,6 @@ export function stepsOf(axes: GrowthAxes): GrowthStep[] {
   ];
 }
 
-function usual(numbers: readonly number[], number: number): number {
+export function usual(numbers: readonly number[], number: number): number {
   return numbers.includes(number) ? number : (numbers[0] ?? number);
 }

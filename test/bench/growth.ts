@@ -4,7 +4,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { type GrowthRow, OURS } from "./report/figures.ts";
 import { type GrowthAxes, type GrowthStep, stepsOf } from "./growth-plan.ts";
-import { cpuSeconds } from "./systems/process-figures.ts";
+import { cpuSeconds, type Roles } from "./systems/process-figures.ts";
 import type { LoadProcess } from "./load/load-process.ts";
 import { type Plan, takeTurns } from "./rounds.ts";
 import { type HoldfastStore, largestNodeMiB } from "./systems/holdfast-store.ts";
@@ -31,8 +31,7 @@ export async function growth(systems: Systems, axes: GrowthAxes, plan: Plan): Pr
 }
 
 /** Waits until the nodes are idle, because checkpoints continue after the last acknowledgement. */
-async function untilIdle({ roles }: HoldfastStore): Promise<void> {
-  const nodes = roles.filter(({ role }) => role === "nodes");
+export async function untilIdle(nodes: Roles): Promise<void> {
   const spent = (): number => nodes.reduce((sum, { pid }) => sum + cpuSeconds(pid), 0);
   for (let waited = 0, samples = 0; samples < IDLE_SAMPLES && waited < IDLE_MS_MAX; waited += SAMPLE_MS) {
     const before = spent();
@@ -52,7 +51,7 @@ async function measureStep(
   plan.note(`growth · filling in ${about} …`);
   await load.fill(store.target, keys, valueBytes);
   const figures = async (work: Work, inFlight: number, choice: Workload["choice"]): Promise<GrowthRow["figures"]> => {
-    await untilIdle(store);
+    await untilIdle(store.roles.filter(({ role }) => role === "nodes"));
     const asked = workload(`${choice} ${work} · ${about}`, work, inFlight, { keys, valueBytes, choice });
     const { stores } = await takeTurns(asked, { load, stores: [store] }, plan);
     return stores[OURS] as GrowthRow["figures"];

@@ -64,7 +64,8 @@ async function counts(load: LoadProcess, store: Store, { rounds }: Plan): Promis
 }
 
 export function needPackages(): void {
-  if (!HAS_PACKAGES) throw new Error("BullMQ is missing: run test/clients/install <folder>, and set HOLDFAST_CLIENTS");
+  if (!HAS_PACKAGES)
+    throw new Error("Packages are missing: run test/clients/install <folder>, and set HOLDFAST_CLIENTS");
 }
 
 async function compare(load: LoadProcess, stores: readonly Store[], plan: Plan, isEmpty = true): Promise<Figures> {

@@ -38,6 +38,8 @@
 //   --only embedded  `open` beside Redis, SQLite and PostgreSQL; its start, and its idle cost
 //   --only open      that start alone; also with --against
 //   --only everyday  scans, counts, commits and transactions of `open`, beside SQLite
+//   --only collections  a collection of `open` beside a table of SQLite, and the time of a page
+//                    and an insert with each number of records in --keys
 //   --only shared    `open` with `shared`: a second process, the holder, and a takeover
 //   --only in-memory  a further `open(":memory:")` with its `close`
 //   --only idle      CPU time of an idle `./runtime up`; also with --against
@@ -57,6 +59,7 @@ import { compareBuilds, notBuilt } from "./against/against.ts";
 import { trialsFor } from "./against/trials.ts";
 import { medianOf } from "./report/average.ts";
 import { measureClients } from "./client-rounds.ts";
+import { collections } from "./collections/collections.ts";
 import { connections } from "./connections.ts";
 import { compareStarts, measureInMemory } from "./embedded-applications.ts";
 import { embedded } from "./embedded.ts";
@@ -155,6 +158,7 @@ const ALONE: Readonly<Record<string, Measurement>> = {
   streams: async (flags, systems) => await streams(systems, flags, planOf(flags)),
   embedded: async (flags, systems) => await embedded(systems, flags, planOf(flags)),
   everyday: async (flags, systems) => await everyday(systems, flags, planOf(flags)),
+  collections: async (flags, systems) => await collections(systems, flags, planOf(flags)),
   open: async (flags) => ({ singles: await compareStarts(flags.against, planOf(flags)) }),
   shared: async (flags, systems) => await sharedStore(systems, flags, planOf(flags)),
   "in-memory": async () => ({ singles: await measureInMemory() }),
@@ -181,6 +185,7 @@ const WHOLE_RUN = [
   "streams",
   "embedded",
   "everyday",
+  "collections",
   "shared",
   "in-memory",
   "applications",
@@ -241,7 +246,7 @@ async function compare(flags: Flags, systems: Systems): Promise<Report> {
 async function withWholeRun(first: Report, flags: Flags, systems: Systems): Promise<Report> {
   const skipped = [
     ...(flags.alone ? ["redis-benchmark", "pubsub"] : []),
-    ...(HAS_PACKAGES ? [] : ["jobs", "embedded", "shared"]),
+    ...(HAS_PACKAGES ? [] : ["jobs", "embedded", "collections", "shared"]),
   ];
   let report = first;
   for (const name of WHOLE_RUN.filter((each) => !skipped.includes(each))) {

@@ -5,9 +5,9 @@
 import assert from "node:assert/strict";
 import { seededRandom } from "../../support/random.ts";
 import type { EverydayOrder, Measured } from "../load/load-process.ts";
-import { Tally } from "../load/tally.ts";
 import { KEYS, keyOf, VALUE_BYTES } from "../load/workload.ts";
 import type { Pair } from "../systems/sqlite-driver.ts";
+import { type Notify, repeat } from "./repeat.ts";
 import { type EverydayStore, openEverydayStore } from "./stores.ts";
 
 const LIST_KEYS = 1_000;
@@ -18,7 +18,7 @@ const ORDERS_BY_TIME = "orders:all~";
 const random = seededRandom(1);
 let writes = 0;
 
-const below = (count: number): number => Math.floor(random() * count);
+export const below = (count: number): number => Math.floor(random() * count);
 const listOf = (number: number): string => `list:${number}~`;
 const placeOf = (number: number): string => String(number).padStart(9, "0");
 /** SQLite skips the sync if no byte changes. */
@@ -75,24 +75,11 @@ export type Call = keyof typeof CALLS;
 let filled: EverydayStore | undefined;
 
 /** The first order fills the store. */
-export async function measureCall(
-  { target, call, ms }: EverydayOrder,
-  notify: (type: "measuring" | "measuredUntil") => void,
-): Promise<Measured> {
+export async function measureCall({ target, call, ms }: EverydayOrder, notify: Notify): Promise<Measured> {
   if (!filled) {
     filled = await openEverydayStore(target);
     await filled.fill(firstPairs());
   }
-  const tally = new Tally();
-  notify("measuring");
-  const beganMs = performance.now();
-  let nowMs = beganMs;
-  while (nowMs - beganMs < ms) {
-    const startedMs = nowMs;
-    await CALLS[call as Call](filled);
-    nowMs = performance.now();
-    tally.done(nowMs - startedMs);
-  }
-  notify("measuredUntil");
-  return tally.measured((nowMs - beganMs) / 1_000);
+  const store = filled;
+  return await repeat(() => CALLS[call as Call](store), ms, notify);
 }

@@ -6,7 +6,7 @@ import { openClient, type Target } from "../systems/driver.ts";
 import { type Database, databaseOf, type Pair, SELECT, UPSERT } from "../systems/sqlite-driver.ts";
 
 /** SQLite answers synchronously. */
-type Answer<Result> = Result | Promise<Result>;
+export type Answer<Result> = Result | Promise<Result>;
 
 export interface EverydayStore {
   fill(pairs: Iterable<Pair>): unknown;
@@ -45,8 +45,12 @@ function onHoldfast(kv: KvClient): EverydayStore {
         assert.ok((await tx.get(key))?.text());
         tx.put(key, value);
       }),
-    commit: (pairs) => pairs.reduce((atomic, [key, value]) => atomic.put(key, value), kv.atomic()).commit(),
+    commit: (pairs) => commitPairs(kv, pairs),
   };
+}
+
+export function commitPairs(kv: KvClient, pairs: readonly Pair[]): Promise<unknown> {
+  return pairs.reduce((atomic, [key, value]) => atomic.put(key, value), kv.atomic()).commit();
 }
 
 function onSqlite(database: Database): EverydayStore {

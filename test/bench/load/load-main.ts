@@ -2,6 +2,7 @@
 // of its own so that its CPU time can be measured separately. Its parent sends orders over the channel of
 // `fork`, and it exits when the parent does.
 import { getHeapSpaceStatistics } from "node:v8";
+import { measureCollection } from "../collections/calls.ts";
 import { measureCall } from "../everyday/calls.ts";
 import type { Caller } from "./caller.ts";
 import { ClosedLoop, type LoadRun } from "./closed-loop.ts";
@@ -45,6 +46,7 @@ function measureAny(
   if (order.type === "jobs") return measureJobs(order, mark);
   if (order.type === "messages") return measureMessages(order, mark);
   if (order.type === "stream") return measureStream(order, mark);
+  if (order.type === "collection") return measureCollection(order, mark);
   return order.type === "everyday" ? measureCall(order, mark) : measure(order);
 }
 

@@ -14,6 +14,7 @@ export type ToLoad =
   | ({ readonly type: "messages" } & MessageOrder)
   | ({ readonly type: "stream" } & StreamOrder)
   | ({ readonly type: "everyday" } & EverydayOrder)
+  | ({ readonly type: "collection" } & CollectionOrder)
   | { readonly type: "fill"; readonly target: Target; readonly keys: number; readonly valueBytes: number }
   | {
       readonly type: "measure";
@@ -74,6 +75,12 @@ export interface EverydayOrder {
   /** One of `CALLS`. */
   readonly call: string;
   readonly ms: number;
+}
+
+export interface CollectionOrder extends EverydayOrder {
+  /** How many the store is filled with. */
+  readonly records: number;
+  readonly inFlight: number;
 }
 
 export type FromLoad =
@@ -166,6 +173,10 @@ export class LoadProcess {
 
   async measureCall(order: EverydayOrder, store: Pick<Store, "roles">): Promise<RunFigures> {
     return await this.#measure({ type: "everyday", ...order }, store);
+  }
+
+  async measureCollection(order: CollectionOrder, store: Pick<Store, "roles">): Promise<RunFigures> {
+    return await this.#measure({ type: "collection", ...order }, store);
   }
 
   /** @param store Is asked twice, because PostgreSQL starts a process for each connection. */

@@ -21,7 +21,9 @@ interface SqliteTarget {
 export interface Database {
   exec(sql: string): void;
   prepare(sql: string): {
-    run(...values: string[]): unknown;
+    run(...values: unknown[]): unknown;
+    get(...values: unknown[]): unknown;
+    all(...values: unknown[]): unknown[];
     pluck(): { get(...values: unknown[]): unknown; all(...values: unknown[]): string[] };
   };
   transaction<Work>(work: Work): Work;
