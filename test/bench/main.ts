@@ -78,7 +78,7 @@ import { leader } from "./leader.ts";
 import { pubsub } from "./pubsub.ts";
 import { besideOtherPort, besideRedis } from "./systems/redis-tool.ts";
 import { tableOf } from "./report/report-text.ts";
-import type { Plan } from "./rounds.ts";
+import { awaitingCompiler, type Plan } from "./rounds.ts";
 import { sharedStore } from "./shared-store.ts";
 import { streams } from "./streams.ts";
 import type { Store } from "./systems/store.ts";
@@ -175,7 +175,10 @@ const ALONE: Readonly<Record<string, Measurement>> = {
       : besideOtherPort(systems, flags.against, planOf(flags))),
 };
 
-/** What follows the puts and gets. The report is saved after each, because they take long. */
+/**
+ * What follows the puts and gets, so that one run has every rate of docs/performance.md. The report
+ * is saved after each, because they take long.
+ */
 const WHOLE_RUN = [
   "leader",
   "connections",
@@ -189,10 +192,6 @@ const WHOLE_RUN = [
   "shared",
   "in-memory",
   "applications",
-  "failover",
-  "idle",
-  "watches",
-  "growth",
 ];
 
 /** Uses a fresh cluster, because rebalancing takes longer the more keys there are. */
@@ -219,7 +218,8 @@ function again(measure: Measurement): Measurement {
 }
 
 function planOf({ rounds, seconds, quick }: Flags): Plan {
-  return { rounds, measureMs: seconds * 1_000, awaitsCompiler: !quick, note };
+  const plan = { rounds, measureMs: seconds * 1_000, note };
+  return quick ? plan : awaitingCompiler(plan);
 }
 
 /** Compares Holdfast with Redis and etcd. */

@@ -18,8 +18,8 @@ export interface Plan {
   readonly measureMs: number;
   /** Of each contestant, before the rounds of a row. Default: until a new process is warm. */
   readonly warmUpMs?: number;
-  /** A warm-up continues until V8's compiler is quiet. */
-  readonly awaitsCompiler?: boolean;
+  /** A warm-up continues until V8's compiler is quiet, or for this long. Default: 0. */
+  readonly compilingMsMax?: number;
   /** Prints the progress. */
   readonly note: (line: string) => void;
 }
@@ -40,6 +40,7 @@ const WARM_UP_TURNS_MAX = 3;
 
 /** V8 is busy for longest with the mixed load on a cluster. */
 const COMPILING_MS_MAX = 25_000;
+const COMPILING_TURNS_MAX = 20;
 /** The compiler is quiet if it adds no more than a few functions in so long a turn. */
 const QUIET = { ms: 1_000, bytes: 8 * 1024 };
 
@@ -74,6 +75,11 @@ export function orderOfRound<Item>(stores: readonly Item[], round: number): read
   return round % 2 === 1 ? stores : stores.toReversed();
 }
 
+/** A run with short turns also waits less for the compiler. */
+export function awaitingCompiler(plan: Plan): Plan {
+  return { ...plan, compilingMsMax: Math.min(COMPILING_MS_MAX, COMPILING_TURNS_MAX * plan.measureMs) };
+}
+
 /** For processes that a similar workload has warmed up already: one more turn is enough. */
 export function withShortWarmUp(plan: Plan): Plan {
   return { ...plan, warmUpMs: Math.min(WARM_UP_MS, plan.measureMs) };
@@ -86,18 +92,13 @@ export function withShortWarmUp(plan: Plan): Plan {
 export async function inRounds<Contestant extends { readonly name: string }>(
   contestants: readonly Contestant[],
   turn: (contestant: Contestant, ms: number) => Promise<Turn>,
-  {
-    rounds,
-    measureMs,
-    warmUpMs = Math.min(WARM_UP_MS, WARM_UP_TURNS_MAX * measureMs),
-    awaitsCompiler = false,
-    note,
-  }: Plan,
+  { rounds, measureMs, warmUpMs = Math.min(WARM_UP_MS, WARM_UP_TURNS_MAX * measureMs), compilingMsMax = 0, note }: Plan,
   runs: Runs = {},
 ): Promise<Runs> {
   for (const contestant of contestants) {
     const warm = await turn(contestant, warmUpMs);
-    const warmMs = warmUpMs + (awaitsCompiler ? await untilCompiled((ms) => turn(contestant, ms)) : 0);
+    const warmMs =
+      warmUpMs + (compilingMsMax > 0 ? await untilCompiled((ms) => turn(contestant, ms), compilingMsMax) : 0);
     for (const [row] of warm) note(`${row} · warm-up of ${warmMs / 1_000} s · ${contestant.name}`);
   }
   for (let round = 1; round <= rounds; round++)
@@ -111,13 +112,13 @@ export async function inRounds<Contestant extends { readonly name: string }>(
 }
 
 /** Runs turns until the compiler was quiet in the last third of them. @returns their time */
-async function untilCompiled(turn: (ms: number) => Promise<Turn>): Promise<number> {
+async function untilCompiled(turn: (ms: number) => Promise<Turn>, msMax: number): Promise<number> {
   let [totalMs, quietMs] = [0, 0];
   do {
     const isQuiet = (await turn(QUIET.ms)).every(([, { compiledBytes = 0 }]) => compiledBytes <= QUIET.bytes);
     totalMs += QUIET.ms;
     quietMs = isQuiet ? quietMs + QUIET.ms : 0;
-  } while (3 * quietMs < totalMs && totalMs < COMPILING_MS_MAX);
+  } while (3 * quietMs < totalMs && totalMs < msMax);
   return totalMs;
 }
 
@@ -142,7 +143,7 @@ export async function takeTurns(workload: Workload, { load, stores }: Contestant
     [name, await measureTurn(load, store, workload, ms)],
   ];
   // Only the load process reports on its compiler, and here those of the servers take longer.
-  if (plan.awaitsCompiler === true && workload.work.startsWith("mixed"))
+  if (plan.compilingMsMax && workload.work.startsWith("mixed"))
     for (const store of stores) if (store.target.store === "holdfast") await turn(store, COMPILING_MS_MAX);
   const runs = await inRounds(stores, turn, withShortWarmUp(plan));
   return rowOf(name, runs[name] ?? {});

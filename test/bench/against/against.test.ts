@@ -9,6 +9,7 @@ import { measureStream } from "../load/streams-load.ts";
 import { workload } from "../load/workload.ts";
 import { countsTableOf } from "../report/counts-text.ts";
 import { rowOf } from "../report/figures.ts";
+import { awaitingCompiler } from "../rounds.ts";
 import { Counters } from "../systems/counters.ts";
 import { openClient, openDriver, type Target } from "../systems/driver.ts";
 import { type HoldfastStore, startHoldfast } from "../systems/holdfast-store.ts";
@@ -116,15 +117,16 @@ test("a row is prepared and warmed up on both builds, which then alternate", asy
   expect(runs).toEqual({ put: { a: measured, b: measured } });
 });
 
-test("a warm-up continues until the compiler is quiet, for at most 25 s", async () => {
-  const turnsFor = async (busyTurns: number): Promise<number> => {
+test("a warm-up continues until the compiler is quiet, for at most 25 s or 20 turns", async () => {
+  const turnsFor = async (busyTurns: number, measureMs = 3_000): Promise<number> => {
     let turns = 0;
     const turn = async () => [["put", { ...run(1, 0, 0), compiledBytes: ++turns <= busyTurns ? 1e6 : 0 }]] as const;
-    const plan = { rounds: 0, measureMs: 1, awaitsCompiler: true, note: () => {} };
+    const plan = awaitingCompiler({ rounds: 0, measureMs, note: () => {} });
     await measureTrial({ name: "put", turn }, [{ store: { name: "a" } } as Side], plan, {});
     return turns - 1;
   };
   expect([await turnsFor(0), await turnsFor(7), await turnsFor(Infinity)]).toEqual([1, 9, 25]);
+  expect(await turnsFor(Infinity, 500)).toBe(10);
 });
 
 test("--quick selects puts, gets and jobs, and the default adds REST, streams and `open`", () => {
