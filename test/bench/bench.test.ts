@@ -7,6 +7,7 @@ import { chartOf } from "./report/chart.ts";
 import { regressions, type Report, rowOf } from "./report/figures.ts";
 import { BASELINE } from "./flags.ts";
 import type { RunFigures } from "./load/load-process.ts";
+import { pageTablesOf } from "./report/page-tables.ts";
 import { tableOf } from "./report/report-text.ts";
 import { inBatches } from "./load/turn-batches.ts";
 import { keyChooser, keyOf, workload } from "./load/workload.ts";
@@ -64,6 +65,14 @@ test("large values are written before they are read, also if no other row is mea
 test.each(["light", "dark"] as const)("the %s chart in the docs shows the committed report", async (theme) => {
   const baseline = JSON.parse(readFileSync(BASELINE, "utf8")) as Report;
   await expect(chartOf(baseline, theme)).toMatchFileSnapshot(`../../docs/images/benchmark-${theme}.svg`);
+});
+
+test("the tables in the docs show the committed report", () => {
+  const tables = pageTablesOf(JSON.parse(readFileSync(BASELINE, "utf8")) as Report);
+  const paragraphs = readFileSync("docs/performance.md", "utf8").split("\n\n");
+  expect(tables).not.toEqual([]);
+  expect(tables.filter((table) => !paragraphs.includes(table))).toEqual([]);
+  expect(pageTablesOf(report(1, 1))).toEqual([]);
 });
 
 test("keys: Zipf prefers a few keys, and distinct keys never repeat", () => {

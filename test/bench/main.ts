@@ -77,6 +77,7 @@ import { backlog, jobs } from "./jobs.ts";
 import { leader } from "./leader.ts";
 import { pubsub } from "./pubsub.ts";
 import { besideOtherPort, besideRedis } from "./systems/redis-tool.ts";
+import { pageTablesOf } from "./report/page-tables.ts";
 import { tableOf } from "./report/report-text.ts";
 import { awaitingCompiler, type Plan } from "./rounds.ts";
 import { sharedStore } from "./shared-store.ts";
@@ -107,6 +108,7 @@ export async function main(argv: string[]): Promise<void> {
     const report = await run(flags, systems);
     for (const [name, version] of Object.entries(report.versions)) note(`${name}: ${version}`);
     for (const line of tableOf(report)) print(line);
+    for (const table of pageTablesOf(report)) print(`\n${table}`);
     save(report, flags);
     if (flags.check !== undefined) process.exitCode = check(report, flags.check);
     if (report.singles.some(({ broken }) => broken)) process.exitCode = 1;
