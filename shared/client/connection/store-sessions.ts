@@ -1,7 +1,7 @@
 // Lets commands and `connect` reach a shared store without a port. For them, the path of its socket
 // is the leader's address. They take no part in the election of the holder.
 
-import { accessSync, constants, existsSync } from "node:fs";
+import { constants, existsSync } from "node:fs";
 import type { Socket } from "node:net";
 import path from "node:path";
 import { DEADLINE_MS_DEFAULT } from "../../limits.ts";
@@ -9,6 +9,7 @@ import { NdjsonConnection } from "../../net/connection.ts";
 import { connectToHolder, type Destination } from "../../net/store-socket.ts";
 import { SECRET_FILE, SHARED_SOCKET } from "../../process/data-directory.ts";
 import { clearTimeout, setTimeout } from "../../process/timers.ts";
+import { isAllowed } from "../../process/user.ts";
 import { onAbort } from "../abort.ts";
 import type { LeaderFinder } from "./leader-finder.ts";
 import {
@@ -27,12 +28,7 @@ export function socketAddresses(store: string): string[] {
 
 /** Whether the store was last opened with `shared`, and admits this user. */
 export function isSharedWithUser(store: string): boolean {
-  try {
-    accessSync(path.join(store, SECRET_FILE), constants.R_OK);
-    return true;
-  } catch {
-    return false;
-  }
+  return isAllowed(path.join(store, SECRET_FILE), constants.R_OK);
 }
 
 export function isSocketAddress(address: string): boolean {
