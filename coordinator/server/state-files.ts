@@ -9,7 +9,7 @@
 // Both have a checksum. A file that is deleted or damaged while the coordinator runs is written
 // again, or the next start would not know its cluster. A deleted directory is not recreated.
 
-import { accessSync, constants, existsSync, linkSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { accessSync, constants, existsSync, linkSync, readFileSync, rmSync } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
 import path from "node:path";
 import { readClusterFile, readJson } from "../../shared/client/connection/cluster-file.ts";
@@ -20,7 +20,7 @@ import { DirectoryInUseError, LOCK_FILE, lockDirectory } from "../../shared/proc
 import { renameFileBlocking, syncDirectoryBlocking } from "../../shared/process/file-system.ts";
 import type { ClusterId } from "../../shared/model/record.ts";
 import { clearTimeout, setTimeout } from "../../shared/process/timers.ts";
-import { causeOf, createForOwner, makeDirectory } from "../../shared/process/ownership.ts";
+import { causeOf, makeDirectory, writeForOwnerBlocking } from "../../shared/process/ownership.ts";
 import type { LocalVoterFile } from "../core/election/local-voter.ts";
 
 /** Coordinators that can share one cluster file. */
@@ -257,8 +257,7 @@ function writeDurably(file: string, content: object, install: (written: string) 
   makeDirectory(directory);
   const temporary = `${file}.${process.pid}.new`;
   try {
-    createForOwner(temporary);
-    writeFileSync(temporary, `${JSON.stringify(content)}\n`, { mode: 0o600, flush: true });
+    writeForOwnerBlocking(temporary, `${JSON.stringify(content)}\n`, { flush: true });
     install(temporary);
   } finally {
     rmSync(temporary, { force: true });

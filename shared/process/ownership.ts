@@ -16,7 +16,9 @@ import {
   readdirSync,
   realpathSync,
   statSync,
+  writeFileSync,
 } from "node:fs";
+import { writeFile } from "node:fs/promises";
 import path from "node:path";
 import { shellWord } from "../text.ts";
 import { ASIDE, storeDirectory } from "./data-directory.ts";
@@ -78,8 +80,24 @@ function foldersAround(folder: string): string[] {
   return LEVELS_UP.map((up) => path.resolve(folder, up));
 }
 
+/** Writes a whole file. A new one is private. @throws what `createForOwner` throws */
+export async function writeForOwner(
+  file: string,
+  content: string | Buffer,
+  { flush = false, owner }: { readonly flush?: boolean; readonly owner?: Owner | undefined } = {},
+): Promise<void> {
+  createForOwner(file, owner);
+  await writeFile(file, content, { mode: 0o600, flush });
+}
+
+/** See `writeForOwner`. */
+export function writeForOwnerBlocking(file: string, content: string, { flush = false } = {}): void {
+  createForOwner(file);
+  writeFileSync(file, content, { mode: 0o600, flush });
+}
+
 /**
- * Call it before any write that may create the file. Without an owner, it does nothing.
+ * Call it before any other write that may create the file. Without an owner, it does nothing.
  * @returns whether it has created the file, which is empty and private
  * @throws an error of the system, or ELOOP if the write would follow a link
  */

@@ -4,13 +4,13 @@
 // again. A port that another program has taken is replaced by a free one, unless the user named it.
 
 import { once } from "node:events";
-import { renameSync, writeFileSync } from "node:fs";
+import { renameSync } from "node:fs";
 import { createServer } from "node:net";
 import path from "node:path";
 import { DEFAULT_PORT, UP_DIRECTORY } from "../../../shared/client/connection/default-cluster.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { checkedFieldsInFile, withChecksum } from "../../../shared/process/checked-json.ts";
-import { createForOwner } from "../../../shared/process/ownership.ts";
+import { writeForOwnerBlocking } from "../../../shared/process/ownership.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { hasHiddenListener } from "../../../shared/net/hidden-listener.ts";
 import { DEFAULT_HTTP_PORT, type Seat } from "../flags.ts";
@@ -46,8 +46,7 @@ export function rememberPorts(owner: PortOwner, ports: Partial<Ports>): void {
   const changed = { ...known[owner], ...JSON.parse(JSON.stringify(ports)) } as Partial<Ports>;
   if (JSON.stringify(changed) === JSON.stringify(known[owner])) return;
   try {
-    createForOwner(`${FILE}.new`);
-    writeFileSync(`${FILE}.new`, `${JSON.stringify(withChecksum({ ...known, [owner]: changed }))}\n`, { mode: 0o600 });
+    writeForOwnerBlocking(`${FILE}.new`, `${JSON.stringify(withChecksum({ ...known, [owner]: changed }))}\n`);
     renameSync(`${FILE}.new`, FILE);
   } catch {
     // The log and the voters report a disk that is full.

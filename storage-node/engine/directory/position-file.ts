@@ -6,14 +6,13 @@
 // The position is a lower bound: only durable records count, and a log never shrinks. So a file
 // that is outdated, damaged or missing can miss a loss, but never invents one.
 
-import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { Incarnation } from "../../../shared/model/record.ts";
 import { checkedFieldsInFile, withChecksum } from "../../../shared/process/checked-json.ts";
 import { POSITION_FILE } from "../../../shared/process/data-directory.ts";
 import { renameFile } from "../../../shared/process/file-system.ts";
 import { clearInterval, setInterval } from "../../../shared/process/timers.ts";
-import { createForOwner } from "../../../shared/process/ownership.ts";
+import { writeForOwner } from "../../../shared/process/ownership.ts";
 import type { ControlState, Engine } from "../engine.ts";
 
 const CHECK_MS = 1_000;
@@ -69,8 +68,7 @@ export class PositionRecorder {
     const text = `${JSON.stringify(positionRecord(this.#engine))}\n`;
     const temporary = `${this.#file}.tmp`;
     try {
-      createForOwner(temporary);
-      await writeFile(temporary, text, { mode: 0o600, flush: true });
+      await writeForOwner(temporary, text, { flush: true });
       await renameFile(temporary, this.#file);
     } catch {
       // The old file is still a lower bound.

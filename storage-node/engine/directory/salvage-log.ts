@@ -4,7 +4,7 @@
 // It may also have had the node's identity, a vote or the roles of slots, which are restored from
 // the newest cluster state that any file has.
 
-import { constants, copyFile, mkdir, open, writeFile } from "node:fs/promises";
+import { constants, copyFile, mkdir, open } from "node:fs/promises";
 import { join } from "node:path";
 import { decodeState } from "../../../shared/model/cluster-state.ts";
 import { slotOf } from "../../../shared/model/hash.ts";
@@ -13,7 +13,7 @@ import { compare, format, highest, isZero, type OwnerId, type Version, ZERO } fr
 import { isDamaged } from "../../../shared/errors.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { syncDirectory } from "../../../shared/process/file-system.ts";
-import { createForOwner, giveToOwner } from "../../../shared/process/ownership.ts";
+import { createForOwner, giveToOwner, writeForOwner } from "../../../shared/process/ownership.ts";
 import { readBody, RecordCursor, versionAt, writesAmong } from "../codec.ts";
 import { hasReplicas, slotState } from "../control-state.ts";
 import type { ControlRecord } from "../engine.ts";
@@ -133,8 +133,7 @@ export async function keepSegments(
 ): Promise<void> {
   await mkdir(folder, { mode: 0o700 });
   giveToOwner(folder);
-  createForOwner(join(folder, "report"));
-  await writeFile(join(folder, "report"), `${JSON.stringify(loss)}\n`, { mode: 0o600, flush: true });
+  await writeForOwner(join(folder, "report"), `${JSON.stringify(loss)}\n`, { flush: true });
   for (const name of segments.map(({ number }) => segmentName(number))) {
     createForOwner(join(folder, name));
     await copyFile(join(directory, name), join(folder, name), constants.COPYFILE_FICLONE);

@@ -7,14 +7,14 @@
 // - `before-healing-1`: a file is damaged (N13). The folder has a note on how to join again, and
 //   the node deletes it once it has. If the move is interrupted, the next start undoes it.
 
-import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { isDataLockFile, lockDataDirectory } from "../../../shared/process/data-lock.ts";
 import { DirectoryInUseError } from "../../../shared/process/directory-lock.ts";
 import { removeDirectory, syncDirectoryBlocking } from "../../../shared/process/file-system.ts";
 import { ASIDE, POSITION_FILE } from "../../../shared/process/data-directory.ts";
-import { createForOwner, giveToOwner } from "../../../shared/process/ownership.ts";
+import { giveToOwner, writeForOwnerBlocking } from "../../../shared/process/ownership.ts";
 import { isPreparing, segmentNumber } from "../wal/segments.ts";
 import { openParts, TABLE_DIRECTORY } from "./data-directory.ts";
 import { DamagedDirectoryError } from "./errors.ts";
@@ -68,8 +68,7 @@ export function setDamagedDataAside(directory: string, rejoin: Rejoin): Promise<
     const isOurs = (name: string): boolean => segmentNumber(name) !== undefined || isPreparing(name);
     mkdirSync(moving);
     giveToOwner(moving);
-    createForOwner(join(moving, NOTE_FILE));
-    writeFileSync(join(moving, NOTE_FILE), `${JSON.stringify(rejoin)}\n`, { mode: 0o600, flush: true });
+    writeForOwnerBlocking(join(moving, NOTE_FILE), `${JSON.stringify(rejoin)}\n`, { flush: true });
     move([FORMAT_FILE, POSITION_FILE, TABLE_DIRECTORY, ...readdirSync(directory).filter(isOurs)], directory, moving);
     renameSync(moving, aside);
     syncDirectoryBlocking(directory);

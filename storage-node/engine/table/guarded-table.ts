@@ -5,12 +5,11 @@
 // Damage never stops the engine. A read throws KvError DAMAGED, and a commit waits.
 
 import { readFileSync } from "node:fs";
-import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { isDamaged } from "../../../shared/errors.ts";
 import { SLOTS } from "../../../shared/limits.ts";
 import { nextKey, type StoredRecord, type Version } from "../../../shared/model/record.ts";
-import { createForOwner } from "../../../shared/process/ownership.ts";
+import { writeForOwner } from "../../../shared/process/ownership.ts";
 import { type Body, LazyEntry, readBody, versionAt } from "../codec.ts";
 import type { EngineLimits, KeyRange, ListedEntry, WalkRange } from "../engine.ts";
 import { emptySummary, type MutableSummary } from "../slot-summary.ts";
@@ -362,8 +361,7 @@ export class GuardedTable {
       this.scrub.report(`${path} was damaged, and is written again`);
     this.#hasStateCopy = false;
     try {
-      createForOwner(path);
-      await writeFile(path, bytes, { mode: 0o600 });
+      await writeForOwner(path, bytes);
       this.#hasStateCopy = true;
     } catch {
       // The table itself has the record.
