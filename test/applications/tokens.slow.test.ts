@@ -3,6 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
+import { toArray } from "../support/to-array.ts";
 import { startCluster } from "../support/test-cluster.ts";
 import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { KeyvStore } from "../../shared/client/adapters/keyv.ts";
@@ -35,9 +36,7 @@ afterAll(() => cluster.close());
 const refusal = (code: string, text: string): object => ({ code, message: expect.stringContaining(text) as unknown });
 
 async function keysOf(kv: KvClient, prefix = ""): Promise<string[]> {
-  const keys: string[] = [];
-  for await (const key of kv.scan({ prefix })) keys.push(key);
-  return keys.sort();
+  return (await toArray(kv.scan({ prefix }))).sort();
 }
 
 describe("a program with an application's token", () => {

@@ -16,6 +16,7 @@ import { storageDriver } from "../../shared/client/adapters/unstorage.ts";
 import type { KvClient, Watch } from "../../shared/client/client.ts";
 import { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
 import { KvError } from "../../shared/errors.ts";
+import { toArray } from "../support/to-array.ts";
 import { LONG } from "../support/long.ts";
 import { PATIENT } from "../support/patient.ts";
 import type { Closable } from "./bullmq.ts";
@@ -47,9 +48,7 @@ function closedLater<Part extends Pick<Closable, "close">>(part: Part): Part {
 }
 
 async function keysOf(prefix: string): Promise<string[]> {
-  const keys: string[] = [];
-  for await (const key of kv.scan({ prefix })) keys.push(key);
-  return keys;
+  return await toArray(kv.scan({ prefix }));
 }
 
 /** Lets a worker look for abandoned flows, as if they were old. */

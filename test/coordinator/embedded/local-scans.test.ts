@@ -8,6 +8,7 @@ import { DirectReads } from "../../../storage-node/core/direct-reads.ts";
 import { DiskEngine } from "../../../storage-node/engine/disk-engine.ts";
 import { RegisterStore } from "../../../storage-node/engine/register-store.ts";
 import { opened, useDataDirectories } from "./folders.ts";
+import { toArray } from "../../support/to-array.ts";
 
 useDataDirectories();
 
@@ -20,16 +21,10 @@ async function filled(keys = KEYS): Promise<KvClient> {
   return kv;
 }
 
-async function all(scan: AsyncIterable<string>): Promise<string[]> {
-  const keys = [];
-  for await (const key of scan) keys.push(key);
-  return keys;
-}
-
 test("scans, counts and a short getMany send no request, and the leader has the same pages", async () => {
   const kv = await filled();
   const [pages, bulks] = [vi.spyOn(ScanQueue.prototype, "page"), vi.spyOn(BulkRunner.prototype, "run")];
-  expect(await all(kv.scan({ prefix }))).toEqual(KEYS);
+  expect(await toArray(kv.scan({ prefix }))).toEqual(KEYS);
   expect(await kv.count({ prefix })).toEqual({ count: KEYS.length });
   expect(await kv.getMany(["list~007", "absent"])).toMatchObject([{ value: { key: "list~007" } }, { value: null }]);
   const options = { prefix, reverse: true, values: true };
@@ -64,7 +59,7 @@ test("a scan and a count have the keys of a commit of any size, as soon as it is
       .put(key, "")
       .put("other", "v".repeat(place * 10_000))
       .commit();
-    const found = await Promise.all([all(kv.scan({ prefix })), kv.count({ prefix })]);
+    const found = await Promise.all([toArray(kv.scan({ prefix })), kv.count({ prefix })]);
     expect(found).toEqual([KEYS.slice(0, place + 1), { count: place + 1 }]);
   }
 });

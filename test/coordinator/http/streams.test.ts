@@ -6,6 +6,7 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vit
 import { HTTP_TIMEOUTS, type HttpServer } from "../../../coordinator/http/http-server.ts";
 import { messageKey } from "../../../shared/model/stream.ts";
 import { HTTP_STREAM_READERS_MAX, STREAM_MESSAGE_BYTES_MAX } from "../../../shared/limits.ts";
+import { toArray } from "../../support/to-array.ts";
 import { LONG, longTest } from "../../support/long.ts";
 import { ADMIN, READER, Team } from "../applications/team.ts";
 import { soon } from "../../support/polling.ts";
@@ -80,9 +81,7 @@ async function filled(name: string, count: number, value: unknown = "x"): Promis
 }
 
 async function stored(name: string): Promise<unknown[]> {
-  const messages: unknown[] = [];
-  for await (const message of team.kv.stream(name).read({ after: 0, wait: false })) messages.push(message);
-  return messages;
+  return await toArray(team.kv.stream(name).read({ after: 0, wait: false }));
 }
 
 const range = (first: number, last: number): number[] =>

@@ -1,5 +1,6 @@
 // `kv.deletePrefix` and `stream.delete`. The simulator has the latter beside writers and faults.
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
+import { toArray } from "../../support/to-array.ts";
 import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import { type KvClient, KvError } from "../../../shared/client/client.ts";
 import { opened, useDataDirectories } from "../../coordinator/embedded/folders.ts";
@@ -19,9 +20,7 @@ const fill = (client: KvClient, prefix: string, length: number): Promise<unknown
   client.putMany(Array.from({ length }, (_, index) => [`${prefix}${index}`, ""]));
 
 async function keysOf(client: KvClient, prefix = ""): Promise<string[]> {
-  const keys: string[] = [];
-  for await (const key of client.scan({ prefix, pageKeys: 1_000 })) keys.push(key);
-  return keys.sort();
+  return (await toArray(client.scan({ prefix, pageKeys: 1_000 }))).sort();
 }
 
 test.each(["connect", "open"])("with %s, deletePrefix deletes and counts exactly the keys with it", async (kind) => {

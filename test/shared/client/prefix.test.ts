@@ -1,6 +1,7 @@
 // `kv.prefix`, with a real cluster in this process.
 import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { toArray } from "../../support/to-array.ts";
 import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import { KeyvStore } from "../../../shared/client/adapters/keyv.ts";
 import { RateLimitStore } from "../../../shared/client/adapters/rate-limit.ts";
@@ -23,13 +24,7 @@ beforeAll(async () => {
 });
 afterAll(() => cluster.close());
 
-async function all<Item>(items: AsyncIterable<Item>): Promise<Item[]> {
-  const found: Item[] = [];
-  for await (const item of items) found.push(item);
-  return found;
-}
-
-const keysOf = async (client: KvClient): Promise<string[]> => (await all(client.scan())).sort();
+const keysOf = async (client: KvClient): Promise<string[]> => (await toArray(client.scan())).sort();
 
 async function firstChange(watch: Watch): Promise<Change | undefined> {
   for await (const change of watch) return change;
@@ -61,7 +56,10 @@ const CLIENT: Uses<KvClient> = {
   atomic: [(it) => it.atomic().check("k", null).commit(), "CONDITION_FAILED k"],
   transaction: [async (it) => await it.transaction((tx) => tx.get("k")), entry],
   lock: [(it) => it.lock("k2").then((lock) => lock.release().then(() => lock.name)), "k2"],
-  scan: [async (it) => [await all(it.scan({ prefix: "k" })), await all(it.scan({ values: true }))], [["k"], [entry]]],
+  scan: [
+    async (it) => [await toArray(it.scan({ prefix: "k" })), await toArray(it.scan({ values: true }))],
+    [["k"], [entry]],
+  ],
   scanPage: [(it) => it.scanPage({ values: true }), { keys: ["k"], entries: [entry] }],
   watch: [(it) => firstChange(it.watch({ prefix: "k" })), expect.objectContaining({ key: "k", entry })],
   live: [async (it) => [...(await it.live({ prefix: "k" }))], [["k", entry]]],
@@ -148,11 +146,11 @@ test("the adapters take such a client, and clear only its keys", async () => {
   await files.setItem("f", "1");
   await limits.increment("l");
   expect(await keysOf(kv)).toEqual(["app:cache:c", "app:rate-limit:l", "app:session:s", "app:storage:f", "cache:mine"]);
-  expect([await promisify(sessions.ids.bind(sessions))(), await all(cache.iterator()), await files.getKeys()]).toEqual([
-    ["s"],
-    [["c", "1"]],
-    ["f"],
-  ]);
+  expect([
+    await promisify(sessions.ids.bind(sessions))(),
+    await toArray(cache.iterator()),
+    await files.getKeys(),
+  ]).toEqual([["s"], [["c", "1"]], ["f"]]);
   await soon(() => expect(changes).toEqual(["update f"])); // or it would only receive the removal
   await Promise.all([promisify(sessions.clear.bind(sessions))(), cache.clear(), files.clear(), limits.resetAll()]);
   expect(await keysOf(kv)).toEqual(["cache:mine"]);
@@ -174,7 +172,7 @@ test("the limits are those of the whole key, and a prefix has at least one chara
 test("close ends the watches of the client and of those made from it, and only connect's client disconnects", async () => {
   const root = await cluster.connect();
   const [outer, other] = [root.prefix("outer:"), root.prefix("other:")];
-  const watched = [outer.prefix("inner:"), other, root].map((client) => all(client.watch({ since: "now" })));
+  const watched = [outer.prefix("inner:"), other, root].map((client) => toArray(client.watch({ since: "now" })));
   await outer.close();
   expect(await watched[0]).toEqual([]);
   await outer.put("k", "1");

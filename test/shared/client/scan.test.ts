@@ -1,5 +1,6 @@
 // Scans of keys with the same partition key, with a real cluster in this process.
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { toArray } from "../../support/to-array.ts";
 import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import type { ScanOptions } from "../../../shared/client/options.ts";
@@ -18,9 +19,7 @@ beforeAll(async () => {
 afterAll(() => cluster.close());
 
 async function found(client: KvClient, options: ScanOptions): Promise<string[]> {
-  const keys: string[] = [];
-  for await (const key of client.scan(options)) keys.push(key);
-  return keys;
+  return await toArray(client.scan(options));
 }
 
 test("a scan of a partition is sorted, and takes reverse, limit, from and to", async () => {

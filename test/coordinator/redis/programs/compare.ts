@@ -19,6 +19,7 @@ import {
 } from "./differences.ts";
 import { type Command, type Program, requestsOf } from "./program.ts";
 import { DATABASES, Speller } from "./words.ts";
+import { toArray } from "../../../support/to-array.ts";
 
 /** A connection to each server. */
 class Pair {
@@ -202,9 +203,7 @@ class Run {
   }
 
   async #scan(): Promise<string[]> {
-    const keys: string[] = [];
-    for await (const key of this.#servers.kv.scan({ pageKeys: 1_000 })) keys.push(key);
-    return keys;
+    return await toArray(this.#servers.kv.scan({ pageKeys: 1_000 }));
   }
 }
 

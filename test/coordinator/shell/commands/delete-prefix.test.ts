@@ -1,6 +1,7 @@
 // `del --prefix` on a real cluster. The fake one only stands in where an answer must fail or hang.
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { toArray } from "../../../support/to-array.ts";
 import { startCluster, type TestCluster } from "../../../support/test-cluster.ts";
 import type { KvClient } from "../../../../shared/client/client.ts";
 import { openSession } from "../../../../shared/client/connection/session.ts";
@@ -22,9 +23,7 @@ beforeAll(async () => {
 afterAll(() => cluster.close());
 
 async function keysWith(prefix: string): Promise<string[]> {
-  const keys: string[] = [];
-  for await (const key of kv.scan({ prefix })) keys.push(key);
-  return keys.sort();
+  return (await toArray(kv.scan({ prefix }))).sort();
 }
 
 function fakeWith(count: number): FakeCluster {
