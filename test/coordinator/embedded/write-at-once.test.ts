@@ -26,7 +26,7 @@ const VALUES = [
 ] as const;
 
 /** Random calls, of which some overlap. @returns their results, without versions and times */
-async function runProgram(kv: KvClient, seed: number): Promise<string[]> {
+async function runRandomCalls(kv: KvClient, seed: number): Promise<string[]> {
   const random = seededRandom(seed);
   const [key, value] = [() => pick(random, KEYS), () => pick(random, VALUES)];
   const options = () =>
@@ -65,10 +65,10 @@ async function runProgram(kv: KvClient, seed: number): Promise<string[]> {
 
 test(`a random program gets the same answers on both paths (seed ${SEED})`, async () => {
   const kv = await opened(":memory:");
-  const fast = await runProgram(kv.prefix("fast/"), SEED);
+  const fast = await runRandomCalls(kv.prefix("fast/"), SEED);
   simulateThresholds({ "coordinator/core/transactions/one-batch.ts ONE_BATCH_BYTES_MAX": -1 });
   onTestFinished(() => simulateThresholds());
-  expect(fast).toEqual(await runProgram(kv.prefix("ordinary/"), SEED));
+  expect(fast).toEqual(await runRandomCalls(kv.prefix("ordinary/"), SEED));
 });
 
 test("writes of unused keys send no line to the node, and reach a watcher", async () => {
@@ -106,6 +106,6 @@ test("an iteration of the event loop blocks for one sync at most, however many c
     return file;
   };
   const clients = [await openedOnSimulated(files), await opened(), await opened()];
-  await Promise.all(clients.map((kv, index) => runProgram(kv.prefix(`${index}/`), SEED + index)));
+  await Promise.all(clients.map((kv, index) => runRandomCalls(kv.prefix(`${index}/`), SEED + index)));
   expect(syncs.most).toBe(1);
 });
