@@ -8,7 +8,14 @@ import { afterEach, describe, expect, test } from "vitest";
 import { STORED_LINE_BYTES_MAX } from "../../shared/limits.ts";
 import { PORT_TAKEN_STATUS } from "../../shared/process/command-line.ts";
 import { LONG } from "../support/long.ts";
-import { killProcess, type NodeProcess, RawLink, startNode, startProgram } from "../support/processes/node-process.ts";
+import {
+  killProcess,
+  type NodeProcess,
+  RawLink,
+  startNode,
+  startProgram,
+  programEnv,
+} from "../support/processes/node-process.ts";
 import { stateWith } from "../support/states.ts";
 import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
 
@@ -158,7 +165,7 @@ describe("a start that fails", () => {
       // Its standard input must stay open, or it would stop.
       const child = spawn(process.execPath, [NODE_SERVER, ...ports, "--data-dir", "there", "--with-parent"], {
         cwd: folder,
-        env: { ...process.env, HOLDFAST_SKIP_BUILD: "1" },
+        env: programEnv(),
       });
       expect(await once(child, "exit")).toEqual([PORT_TAKEN_STATUS, null]);
     }

@@ -2,6 +2,7 @@
 import { spawnSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
+import { programEnv } from "../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
 
 const RUNTIME = fileURLToPath(new URL("../../runtime", import.meta.url));
@@ -19,7 +20,7 @@ test("a pipe gets no colours, also on a CI server, where many tools print them",
 // A limit on the size of files cuts a write short, as a disk does that fills up.
 test("a command fails if a file takes only a part of its last write", () => {
   const limited = ["-c", 'ulimit -f 1; exec "$@" > output', "sh", process.execPath, RUNTIME, "help"];
-  const env = { ...process.env, HOLDFAST_SKIP_BUILD: "1" };
+  const env = programEnv();
   const { status, stderr } = spawnSync("sh", limited, { env, cwd: folder, encoding: "utf8" });
   expect(stderr).toContain("the output is incomplete: EFBIG");
   expect(status).toBe(1);

@@ -14,7 +14,7 @@ import { Service } from "kubernetes-models/v1/Service";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { parse, parseAllDocuments } from "yaml";
 import { codeBlocks } from "../docs/markdown.ts";
-import { buildProgram, killProcess, startNode } from "../support/processes/node-process.ts";
+import { buildProgram, killProcess, startNode, programEnv } from "../support/processes/node-process.ts";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 const read = (file: string): string => readFileSync(path.join(ROOT, file), "utf8");
@@ -31,7 +31,7 @@ const known = new Map<string, ReadonlySet<string>>();
 function flagsOf(program: string, command = ""): ReadonlySet<string> {
   const found = known.get(program + command);
   if (found) return found;
-  const env = { ...process.env, HOLDFAST_SKIP_BUILD: "1" };
+  const env = programEnv();
   const words = [path.join(ROOT, program), ...(command === "" ? [] : [command]), "--help"];
   const flags = new Set(execFileSync(process.execPath, words, { encoding: "utf8", env }).match(/--[a-z][a-z-]*/g));
   known.set(program + command, flags);

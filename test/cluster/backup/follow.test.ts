@@ -11,6 +11,7 @@ import { Follower } from "../../../coordinator/backup/follower.ts";
 import { FolderReader } from "../../../coordinator/backup/folder/reader.ts";
 import { connect, type KvClient, type KvError } from "../../../shared/client/client.ts";
 import { finderAt } from "../../../shared/client/connection/discovery.ts";
+import { programEnv } from "../../support/processes/node-process.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { until } from "../../support/polling.ts";
 import { closeEverything } from "../../support/processes/cluster-checks.ts";
@@ -98,7 +99,7 @@ test("deleted keys return as they were, every mark has whole transactions, and t
     "--connect",
     cluster.addresses.join(),
   ];
-  const env = { ...process.env, HOLDFAST_SKIP_BUILD: "1" };
+  const env = programEnv();
   const { stdout } = await promisify(execFile)(process.execPath, args, { env });
   expect(stdout).toBe("Restored 250 keys and deleted 1. 251 did not change.\n");
   const entries = await kv.getMany([...ORDERS, "order:late"]);

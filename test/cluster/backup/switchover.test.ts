@@ -5,6 +5,7 @@ import os from "node:os";
 import { fileURLToPath } from "node:url";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { FOLLOW_KEY } from "../../../coordinator/backup/checkpoint.ts";
+import { programEnv } from "../../support/processes/node-process.ts";
 import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
@@ -32,7 +33,7 @@ afterEach(async () => {
 
 function start(command: string, from = first.addresses.join(), ...more: string[]) {
   const args = [RUNTIME, command, "--connect", from, "--to", second.addresses.join(), ...more];
-  const child = spawn(process.execPath, args, { cwd: os.tmpdir(), env: { ...process.env, HOLDFAST_SKIP_BUILD: "1" } });
+  const child = spawn(process.execPath, args, { cwd: os.tmpdir(), env: programEnv() });
   children.push(child);
   const started = { child, out: "", errors: "", status: once(child, "close").then(([status]) => status as number) };
   child.stdout.on("data", (text: Buffer) => (started.out += text.toString()));

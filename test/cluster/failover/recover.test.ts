@@ -13,7 +13,7 @@ import { until } from "../../support/polling.ts";
 import { closeEverything, expectFilled, fill } from "../../support/processes/cluster-checks.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { longTest } from "../../support/long.ts";
-import { killNodes, killProcess, startProgram } from "../../support/processes/node-process.ts";
+import { killNodes, killProcess, startProgram, programEnv } from "../../support/processes/node-process.ts";
 
 const RUNTIME = fileURLToPath(new URL("../../../runtime", import.meta.url));
 const LIMIT_MS = 60_000;
@@ -38,7 +38,7 @@ function recover(
       input: typed.map((line) => `${line}\n`).join(""),
       encoding: "utf8",
       timeout: LIMIT_MS,
-      env: { ...process.env, HOLDFAST_SKIP_BUILD: "1" },
+      env: programEnv(),
     },
   );
   return { status, said: stdout + stderr };

@@ -4,6 +4,7 @@ import type { Readable, Writable } from "node:stream";
 import { fileURLToPath } from "node:url";
 import { until } from "../polling.ts";
 import type { ClusterProcess } from "./cluster-process.ts";
+import { programEnv } from "./node-process.ts";
 
 const RUNTIME = fileURLToPath(new URL("../../../runtime", import.meta.url));
 
@@ -21,7 +22,7 @@ export class ShellProcess {
   /** @param addresses For `--connect` */
   constructor(cluster: ClusterProcess, addresses: readonly string[]) {
     const args = [RUNTIME, "shell", "--connect", addresses.join(",")];
-    const env = { ...process.env, HOLDFAST_SKIP_BUILD: "1" };
+    const env = programEnv();
     this.#child = spawn(process.execPath, args, { cwd: cluster.folder, env, stdio: ["pipe", "pipe", "pipe"] });
     open.add(this);
     const collect = (text: string): void => void (this.#said += text);
