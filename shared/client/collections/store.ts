@@ -3,15 +3,16 @@ import { assert } from "../../assert.ts";
 import { KvError } from "../../errors.ts";
 import { fieldsIn } from "../../json.ts";
 import { KEY_BYTES_MAX, RECORD_ENTRIES_MAX } from "../../limits.ts";
+import { monotonicMs } from "../../process/clock.ts";
 import { quotedKey } from "../../text.ts";
 import { CLIENT_INTERNALS, type ClientInternals } from "../connection/client-internals.ts";
-import { Pacer } from "../requests/pacer.ts";
 import type { Transaction } from "../transaction.ts";
 import { limitsOf } from "./arguments.ts";
 import type { Client } from "./client.ts";
 import type { Declaration } from "./declaration.ts";
 import { StoredDefinition } from "./definition.ts";
 import { DEFINITION_COPIES, entriesOf, type RecordKey, recordKey, rootOf, type StoredIndex } from "./format.ts";
+import { Turns } from "./turns.ts";
 import type { RecordOptions } from "./types.ts";
 import { PlainView, TransactionView, type Value, type View } from "./views.ts";
 
@@ -30,9 +31,9 @@ export class Store {
   readonly definition: StoredDefinition;
   readonly root: string;
   readonly #keyBytesMax: number;
-  readonly #writes = new Pacer(CONCURRENT_WRITES_MAX);
+  readonly #writes = new Turns(CONCURRENT_WRITES_MAX);
   /** The writes of one record take turns, because all but one would conflict. */
-  readonly #writesByKey = new Map<string, Pacer>();
+  readonly #writesByKey = new Map<string, Turns>();
   #copy = Math.floor(Math.random() * DEFINITION_COPIES);
 
   constructor(client: Client, declaration: Declaration) {
@@ -64,13 +65,16 @@ export class Store {
     work: (view: TransactionView) => Promise<Result>,
   ): Promise<Result> {
     if (options.tx !== undefined) return await this.#join(options.tx, work);
-    const { timeoutMs = this.internals.timeoutMs } = options;
+    const { timeoutMs, signal } = options;
+    // The default timeout does not limit the wait, so a bulk load may take any time.
+    const deadlineAtMs = monotonicMs() + (timeoutMs ?? Infinity);
+    const patience = { deadlineAtMs, signal, outageMs: timeoutMs ?? this.internals.timeoutMs };
     const transact = (): Promise<Result> =>
       this.client.transaction((tx) => work(new TransactionView(tx, this.takeCopy())), limitsOf(options));
-    const ofKey = this.#writesByKey.get(key) ?? new Pacer(1);
+    const ofKey = this.#writesByKey.get(key) ?? new Turns(1);
     this.#writesByKey.set(key, ofKey);
     try {
-      return await ofKey.run(1, timeoutMs, () => this.#writes.run(1, timeoutMs, transact));
+      return await ofKey.run(patience, () => this.#writes.run(patience, transact));
     } finally {
       if (this.#writesByKey.get(key)?.isIdle) this.#writesByKey.delete(key);
     }

@@ -15,14 +15,10 @@ export class Pacer {
     this.#weightMax = weightMax;
   }
 
-  get isIdle(): boolean {
-    return this.#weight === 0;
-  }
-
   /**
    * Runs work of this weight when there is capacity. If no work is answered for `waitMsMax`, it
    * starts anyway, so that in an outage it does not wait for the timeouts of all before it.
-   * @param work Returns undefined if it got no answer. It must not wait for other work of this pacer.
+   * @param work Returns undefined if it got no answer. It must not wait for other paced work.
    */
   async run<Result>(weight: number, waitMsMax: number, work: () => Promise<Result>): Promise<Result> {
     if (this.#weight < this.#weightMax) this.#weight += weight;

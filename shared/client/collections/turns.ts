@@ -1,0 +1,72 @@
+// Limits how many writes run concurrently. The others wait in order, before their deadlines begin.
+//
+// Unlike a `Pacer`, it never exceeds its limit. After a stall, thousands of transactions would
+// otherwise begin together, conflict and overtake each other. In an outage, it refuses them.
+import { KvError } from "../../errors.ts";
+import { monotonicMs } from "../../process/clock.ts";
+import { SetQueue } from "../../set-queue.ts";
+import { type Deadline, waitFor } from "../deadline.ts";
+import { isTransient } from "../requests/retry-transient.ts";
+
+export interface Patience extends Deadline {
+  /** For how long of its wait the writes before it may all fail. */
+  readonly outageMs: number;
+}
+
+export class Turns {
+  readonly #runningMax: number;
+  readonly #waiting = new SetQueue<() => void>();
+  #running = 0;
+  /** The first of the transient errors in a row. Alone, it may only mean a blocked event loop. */
+  #failure: { readonly atMs: number; readonly error: KvError } | undefined;
+
+  constructor(runningMax: number) {
+    this.#runningMax = runningMax;
+  }
+
+  get isIdle(): boolean {
+    return this.#running === 0;
+  }
+
+  /** @throws KvError with the outcome `failed` if the write does not begin */
+  async run<Result>(patience: Patience, write: () => Promise<Result>): Promise<Result> {
+    if (this.#running < this.#runningMax) this.#running++;
+    else await this.#wait(patience);
+    try {
+      const result = await write();
+      this.#failure = undefined;
+      return result;
+    } catch (error) {
+      this.#failure = isTransient(error) ? (this.#failure ?? { atMs: monotonicMs(), error }) : undefined;
+      throw error;
+    } finally {
+      this.#passOn();
+    }
+  }
+
+  async #wait(patience: Patience): Promise<void> {
+    const sinceMs = monotonicMs();
+    const result = await waitFor(patience, (done) => {
+      this.#waiting.add(done);
+      return () => this.#waiting.delete(done);
+    });
+    if (result === "aborted")
+      throw new KvError("CANCELLED", "the write was aborted by the caller; nothing was sent", { aborted: true });
+    if (result === "deadline")
+      throw new KvError(
+        "OVERLOADED",
+        "earlier writes took all of timeoutMs: raise it, or start fewer; nothing was sent",
+      );
+    if (!this.#failure || monotonicMs() - Math.max(sinceMs, this.#failure.atMs) < patience.outageMs) return;
+    this.#passOn();
+    const { code, outcome } = this.#failure.error;
+    const text = `the writes before this one fail with ${code}: try again later; nothing was sent`;
+    throw new KvError(outcome === "failed" ? code : "OVERLOADED", text);
+  }
+
+  #passOn(): void {
+    const next = this.#waiting.shift();
+    if (next) next();
+    else this.#running--;
+  }
+}
