@@ -91,7 +91,8 @@ export function checkId(id: unknown): asserts id is string {
 /** A value of an indexed field, as JSON stores it. */
 export function scalarOf(what: string, given: unknown): unknown {
   if (given === null) return null;
-  const value = (given as { toJSON?: () => unknown } | undefined)?.toJSON?.() ?? given;
+  const value: unknown =
+    isObject(given) && "toJSON" in given && typeof given.toJSON === "function" ? given.toJSON() : given;
   if (typeof value === "string" || typeof value === "boolean" || Number.isFinite(value)) return value;
   throw badRequest(`${what} must be one value: text, a finite number, a boolean or a valid Date`);
 }

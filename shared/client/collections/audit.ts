@@ -122,7 +122,7 @@ function checkIndexedFields(store: Store, { own }: Seen, at: RecordKey, text: st
   for (const index of own.values()) {
     if (isDeepStrictEqual(entriesOf(at, read, [index]), entriesOf(at, stored, [index]))) continue;
     const advice = "repeat the schema's default in the index, or call rewrite()";
-    throw invalid(at.key, `is not stored as the schema reads it, in a field of the index ${index.name}: ${advice}`);
+    throw invalid(at, `is not stored as the schema reads it, in a field of the index ${index.name}: ${advice}`);
   }
 }
 

@@ -94,7 +94,7 @@ export class Queries {
     return (await this.#isCurrent(view, group)) ? count : await this.count(query, options);
   }
 
-  /** @throws KvError BAD_REQUEST, NOT_READY, CURSOR_EXPIRED */
+  /** @throws KvError BAD_REQUEST, NOT_READY, CURSOR_EXPIRED, TOO_LARGE */
   async #group(view: View, { scope, name, where }: Query, unique: boolean, after?: string): Promise<Group> {
     const { declaration, definition } = this.#store;
     const ofKind = declaration.indexes.filter((index) => index.unique === unique);
@@ -113,7 +113,9 @@ export class Queries {
     const index = own.get(name);
     if (!index?.ready) throw definition.notBuilt(declared);
     if (!serves(index)) throw new KvError("CURSOR_EXPIRED", "after belongs to another index: begin at the first page");
-    return { index, version, prefix: groupsOf(scope, values, index)[0] ?? "" };
+    const [prefix = ""] = groupsOf(scope, values, index);
+    if (unique || this.#store.fits(prefix)) return { index, version, prefix };
+    throw new KvError("TOO_LARGE", `the values for the index ${name} need too long a key: shorten them`);
   }
 
   async #isCurrent(view: View, { version }: Group): Promise<boolean> {

@@ -10,6 +10,9 @@ import { toJson } from "../json.ts";
 import { notJson, type StandardSchema, validated } from "../schema.ts";
 import type { RecordKey } from "./format.ts";
 
+const DATE_ADVICE = "JSON stores a Date as text, so the schema has to accept text there, as z.coerce.date() does";
+const OUTPUT_ADVICE = "The schema has to accept its own output, because that is what is stored";
+
 export interface Encoded {
   readonly text: string;
   /** What a read of the text returns. */
@@ -23,7 +26,7 @@ export function decode(schema: StandardSchema, { key, id }: RecordKey, text: str
     if (json === undefined) throw notJson(key);
     const record = validated(schema, key, json);
     if (isObject(record) && "id" in record && record.id === id) return record;
-    throw invalid(key, "lacks the id of its key: the schema needs a field id that keeps its text unchanged");
+    throw invalid({ key, id }, "lacks the id of its key: the schema needs a field id that keeps its text unchanged");
   } catch (error) {
     throw withDetails(error, { id });
   }
@@ -37,21 +40,21 @@ function normalized(schema: StandardSchema, at: RecordKey, text: string): Fields
 
 /** @throws KvError INVALID_VALUE, or BAD_REQUEST if JSON cannot hold the value */
 export function encode(schema: StandardSchema, at: RecordKey, value: Fields): Encoded {
-  const stored = throughJson(schema, at, throughJson(schema, at, value).record);
+  const stored = throughJson(schema, at, throughJson(schema, at, value).record, OUTPUT_ADVICE);
   const again = JSON.stringify(stored.record);
   if (again === stored.text || isDeepStrictEqual(jsonIn(again), jsonIn(stored.text))) return stored;
-  throw invalid(at.key, "would change at each read: let the schema's transforms keep their own output as it is");
+  throw invalid(at, "would change at each read: let the schema's transforms keep their own output as it is");
 }
 
-function throughJson(schema: StandardSchema, at: RecordKey, value: Fields): Encoded {
+/** @param otherwise The advice if the schema also refuses the value as it is. */
+function throughJson(schema: StandardSchema, at: RecordKey, value: Fields, otherwise?: string): Encoded {
   const text = toJson(at.key, value);
   try {
     return { text, record: decode(schema, at, text) };
   } catch (error) {
-    const hasIssues = error instanceof KvError && "issues" in error.details;
-    if (!hasIssues || !unlessInvalid(() => validated(schema, at.key, value))) throw error;
-    const advice = "JSON stores a Date as text, so the schema has to accept text there, as z.coerce.date() does";
-    throw new KvError(error.code, `${error.message}. ${advice}`, error.details);
+    if (!(error instanceof KvError && "issues" in error.details)) throw error;
+    const advice = unlessInvalid(() => validated(schema, at.key, value)) ? DATE_ADVICE : otherwise;
+    throw advice === undefined ? error : new KvError(error.code, `${error.message}. ${advice}`, error.details);
   }
 }
 
@@ -67,7 +70,7 @@ export function encodePatch(schema: StandardSchema, at: RecordKey, text: string,
   const wanted = fieldsIn(encode(schema, at, { ...(old ?? stored), ...patch, id: at.id }).text);
   const names = Object.keys({ ...old, ...wanted, ...patch });
   const isChanged = (name: string): boolean => !old || !isDeepStrictEqual(old[name], wanted[name]);
-  const unstored = names.filter((name) => !Object.hasOwn(stored, name));
+  const unstored = Object.keys(wanted).filter((name) => !Object.hasOwn(stored, name));
   // The second attempt also stores what the schema supplies, such as a default of the current time.
   for (const added of [unstored.filter((name) => Object.hasOwn(patch, name)), unstored]) {
     const replaced = [...names.filter(isChanged), ...added].map((name) => [name, wanted[name]]);
@@ -75,10 +78,7 @@ export function encodePatch(schema: StandardSchema, at: RecordKey, text: string,
     const record = unlessInvalid(() => decode(schema, at, patched));
     if (record && isDeepStrictEqual(jsonIn(JSON.stringify(record)), wanted)) return { text: patched, record };
   }
-  throw invalid(
-    at.key,
-    "has a shape in which this update would not read back: put the whole record, or call rewrite()",
-  );
+  throw invalid(at, "has a shape in which this update would not read back: put the whole record, or call rewrite()");
 }
 
 /** Adds details to a KvError, and keeps those that it has. */
@@ -86,8 +86,8 @@ export function withDetails(error: unknown, details: Fields): unknown {
   return error instanceof KvError ? new KvError(error.code, error.message, { ...details, ...error.details }) : error;
 }
 
-export function invalid(key: string, problem: string): KvError {
-  return new KvError("INVALID_VALUE", `the record ${quotedKey(key)} ${problem}`, { key });
+export function invalid({ key, id }: Pick<RecordKey, "key" | "id">, problem: string): KvError {
+  return new KvError("INVALID_VALUE", `the record ${quotedKey(key)} ${problem}`, { key, id });
 }
 
 function unlessInvalid<Result>(read: () => Result): Result | undefined {
