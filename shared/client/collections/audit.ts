@@ -21,6 +21,8 @@ import { locate, optimistically, patiently, walk } from "./walk.ts";
 
 interface Finding {
   readonly problem: CollectionProblem;
+  /** Which entry of a record, or which expiry of one. None if it is about the whole key. */
+  readonly subject?: string;
   /** The write that mends it. */
   readonly mend?: readonly [key: string, value: Value | undefined];
   /** What the application has to do, if no write mends it. */
@@ -62,10 +64,16 @@ export async function indexRecord(
 }
 
 function confirmed(store: Store, mode: Mode, limits: CommitOptions, examine: Examination): Promise<Finding[]> {
+  let suspects: readonly Finding[] | undefined;
+  // A write keeps right what it changes. So a finding that is new after a conflict is a misled read,
+  // and confirming each of those would never end for a busy record.
+  const isSuspect = (finding: Finding): boolean =>
+    suspects?.some(({ subject }) => subject === undefined || subject === finding.subject) ?? true;
   return optimistically(limits, async () => {
     const tx = new Transaction(store.client, limitsOf(limits));
     const view = new TransactionView(tx, store.takeCopy());
-    const findings = await examine(view);
+    const findings = (await examine(view)).filter(isSuspect);
+    suspects = findings;
     if (mode === "repair") for (const { mend } of findings) if (mend) view.set(...mend);
     if (findings.length > 0) await tx.commit();
     return findings;
@@ -98,8 +106,11 @@ async function examineRecord(
   for (const { key, index, value, rival } of found) {
     if (value?.text === at.id && isSameExpiry(value.expiry, record.expiry)) continue;
     const named = { ...locate(store, at), index: index.name };
-    if (rival) findings.push({ problem: { kind: "duplicate", ...named }, error: duplicates(at, rival, index) });
-    else findings.push({ problem: { kind: "missing", ...named }, mend: [key, { text: at.id, expiry: record.expiry }] });
+    const subject = value?.text === at.id ? JSON.stringify([key, record.expiry]) : key;
+    const mend = [key, { text: at.id, expiry: record.expiry }] as const;
+    if (rival)
+      findings.push({ subject, problem: { kind: "duplicate", ...named }, error: duplicates(at, rival, index) });
+    else findings.push({ subject, problem: { kind: "missing", ...named }, mend });
   }
   return findings;
 }

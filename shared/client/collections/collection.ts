@@ -2,7 +2,7 @@
 // gets, scans and transactions, so the servers know nothing of it.
 //
 // This file has the methods, on untyped records. types.ts documents them, with their public types.
-import { badRequest } from "../../errors.ts";
+import { badRequest, KvError } from "../../errors.ts";
 import type { Fields } from "../../json.ts";
 import { SCAN_LIMIT_DEFAULT } from "../../limits.ts";
 import { type CommitOptions, NO_OPTIONS } from "../options.ts";
@@ -44,7 +44,7 @@ export function createCollection(client: Client, name: string, declared: unknown
     (method: keyof Omit<Upkeep, "tenant">, run: typeof prepare): Upkeep["prepare"] =>
     async (options = NO_OPTIONS) => {
       checkCall(method, options);
-      await run(store, options);
+      await inSteps(method, run(store, options));
     };
   return Object.assign(new TenantRecords(store, queries, undefined), {
     tenant(tenant: string): TenantRecords {
@@ -189,7 +189,8 @@ class TenantRecords {
 
   async #audit(mode: Mode, options: UpkeepOptions): Promise<CollectionProblem[]> {
     checkCall(mode, options);
-    return await audit(this.#store, this.#audited, mode, options);
+    const problems = audit(this.#store, this.#audited, mode, options);
+    return await (mode === "repair" ? inSteps(mode, problems) : problems);
   }
 
   #at(id: unknown): RecordKey {
@@ -199,6 +200,17 @@ class TenantRecords {
 
   #decode({ at, text }: StoredRecord): Fields {
     return decode(this.#store.declaration.schema, at, text);
+  }
+}
+
+/** The error of one step may say that nothing was changed, which is not true of the whole call. */
+async function inSteps<Result>(method: string, call: Promise<Result>): Promise<Result> {
+  try {
+    return await call;
+  } catch (error) {
+    if (!(error instanceof KvError)) throw error;
+    const text = `${method} stopped, and keeps what it has done. Its last step: ${error.message}`;
+    throw new KvError(error.code, text, error.details);
   }
 }
 

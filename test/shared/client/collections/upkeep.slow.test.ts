@@ -1,0 +1,256 @@
+// Builds, deploys and changes of shape, and the repair after writes that bypass a collection.
+import { expect, test, vi } from "vitest";
+import { attempt, KvError } from "../../../../shared/client/client.ts";
+import {
+  afterGets,
+  aroundCommits,
+  declared,
+  fill,
+  idsOf,
+  kv,
+  names,
+  NEW,
+  OLD,
+  prepared,
+  schemaOf,
+  stored,
+  UNIQUE,
+  type Users,
+  useStore,
+} from "./users.ts";
+
+useStore();
+
+const RANK = ["rank", { rank: 3 }] as const;
+const NOT_READY = { code: "NOT_READY" };
+/** More than a page of the build. */
+const MANY = 520;
+
+async function withMany(): Promise<void> {
+  await prepared({});
+  await kv.putMany(names(MANY).map((id) => [`users::record:${id}`, JSON.stringify({ id, email: id })]));
+}
+
+/** Aborts the call after its first page with records. */
+function interrupted(users: Users, call: "prepare" | "prune" | "rewrite" | "repair" | "clear"): Promise<unknown> {
+  const stop = new AbortController();
+  return users[call]({ signal: stop.signal, onProgress: ({ records }) => void (records > 0 && stop.abort()) }).catch(
+    (error: unknown) => error,
+  );
+}
+
+test("nothing is listed or written before prepare, and a second prepare neither scans nor writes", async () => {
+  const users = declared(UNIQUE);
+  const calls = (): Promise<unknown>[] => [
+    users.insert({ email: "a" }),
+    users.list(...RANK),
+    users.find("email", { email: "a" }),
+  ];
+  await Promise.all(calls().map((call) => expect(call).rejects.toMatchObject(NOT_READY)));
+  await prepared(OLD);
+  await Promise.all(calls().map((call) => expect(call).rejects.toMatchObject(NOT_READY)));
+  await users.prepare();
+  await Promise.all(calls());
+  const spies = [vi.spyOn(kv, "atomic"), vi.spyOn(kv, "scanPage")];
+  await prepared(UNIQUE);
+  for (const spy of spies) expect(spy).not.toHaveBeenCalled();
+});
+
+test("processes with different definitions prepare concurrently, for all tenants", async () => {
+  await fill((await prepared({})).tenant("acme"), "abc");
+  await Promise.all([OLD, NEW, UNIQUE, NEW].map((options) => prepared(options)));
+  expect(Object.keys(await stored("users:acme:"))).toHaveLength(3 * 4);
+});
+
+test("an insert of old code that stalls through a whole build is listed", async () => {
+  const old = await prepared(OLD);
+  await kv.transaction(async (tx) => {
+    await old.insert({ id: "a", email: "a" }, { tx });
+    await prepared(NEW);
+  });
+  expect(idsOf(await declared(NEW).list(...RANK))).toEqual(["a"]);
+});
+
+test.each(["city", "email", "expiry"])(
+  "a record whose %s changes after every read starves no build or check",
+  async (field) => {
+    const old = await prepared(OLD);
+    await fill(old, "a");
+    let writes = 0;
+    const write = (): Promise<unknown> =>
+      old.update("a", { [field]: `v${++writes}` }, field === "expiry" ? { ttlMs: writes * 86_400_000 } : {});
+    const slow = afterGets(async (key) => key.includes("record:") && (await write()));
+    const users = await prepared(UNIQUE, slow);
+    expect([await users.check(), await old.check(), await declared(NEW).count(...RANK)]).toEqual([[], [], 1]);
+  },
+);
+
+test("a build resumes, reports its progress, and has at most 16 commits in flight", async () => {
+  await withMany();
+  const commits = { now: 0, most: 0 };
+  const counting = aroundCommits((commit) => {
+    commits.most = Math.max(commits.most, ++commits.now);
+    return commit().finally(() => commits.now--);
+  });
+  expect(await interrupted(declared(NEW, counting), "prepare")).toMatchObject({ code: "CANCELLED" });
+  expect(commits.now).toBe(0);
+  expect(commits.most).toBeLessThanOrEqual(16);
+  await expect(declared(NEW).count(...RANK)).rejects.toMatchObject(NOT_READY);
+  const indexed = Object.keys(await stored("users::rank")).length;
+  let reads = 0;
+  const users = declared(
+    NEW,
+    afterGets(async (key) => key.includes("record:") && reads++),
+  );
+  const progress: number[] = [];
+  await users.prepare({ onProgress: ({ records }) => void progress.push(records) });
+  expect(indexed).toBeGreaterThan(0);
+  expect([reads, progress.at(-1), await users.count(...RANK)]).toEqual([MANY - indexed, MANY, MANY]);
+  expect(await kv.get("users:definition~progress")).toBeNull();
+});
+
+test("a build does not trust a position that was imported", async () => {
+  await withMany();
+  await interrupted(declared(NEW), "prepare");
+  await kv.deletePrefix("users::rank");
+  await kv.putMany(Object.entries(await stored("users:definition")));
+  expect(await (await prepared(NEW)).count(...RANK)).toBe(MANY);
+});
+
+test("a build outlasts the loss of the answer to each commit", async () => {
+  await fill(await prepared(OLD), "abc");
+  const lossy = aroundCommits((commit) => commit().then(() => Promise.reject(new KvError("LOST", "no answer"))));
+  expect(await (await prepared(NEW, lossy)).count(...RANK)).toBe(3);
+});
+
+test("an interrupted call says that its work stays, and the next one finishes it", async () => {
+  await withMany();
+  for (const call of ["prepare", "repair", "prune", "rewrite"] as const) {
+    const users = declared(call === "prepare" ? NEW : { version: 2 });
+    const message = expect.stringContaining(`${call} stopped, and keeps what it has done`);
+    expect(await interrupted(users, call)).toMatchObject({ message, details: { aborted: true } });
+  }
+  const users = declared({ version: 2 });
+  await users.prune();
+  expect(await stored("users::rank")).toEqual({});
+  expect(await interrupted(users, "clear")).toMatchObject({ outcome: "unknown" });
+  await users.clear();
+  expect(await stored("users::")).toEqual({});
+});
+
+test.each([true, false])("old duplicates stop a build until one is deleted (the named one: %s)", async (isNamed) => {
+  const old = (await prepared(OLD)).tenant("acme");
+  await fill(old, "aA");
+  const { error } = await attempt(prepared(UNIQUE));
+  expect(error?.details).toMatchObject({ index: "email", tenant: "acme", id: expect.stringMatching(/^a$/i) });
+  for (const id of "aA") await old.update(id, { city: "Rome" });
+  const [deleted, kept] = (error?.details["id"] === "a") === isNamed ? ["a", "A"] : ["A", "a"];
+  await old.delete(deleted);
+  expect(await (await prepared(UNIQUE)).tenant("acme").find("email", { email: "a" })).toMatchObject({ id: kept });
+});
+
+test("a build notices a duplicate that is inserted between its read and its commit", async () => {
+  const old = await prepared(OLD);
+  await fill(old, "a");
+  const slow = afterGets(async (key) => key.includes("email.") && (await attempt(fill(old, "A"))));
+  await expect(prepared(UNIQUE, slow)).rejects.toMatchObject({ details: { index: "email", id: "a" } });
+});
+
+test("a default that the index lacks stops the build, and check reports later records of old code", async () => {
+  const old = await prepared(OLD);
+  await fill(old, "a");
+  const users = declared({ ...NEW, indexes: { rank: { by: ["rank"] } } });
+  await expect(users.prepare()).rejects.toMatchObject({ code: "INVALID_VALUE", details: { id: "a" } });
+  await users.rewrite();
+  await users.prepare();
+  await fill(old, "b");
+  expect([idsOf(await users.list(...RANK)), await users.check()]).toMatchObject([
+    ["a"],
+    [{ kind: "invalid", id: "b" }],
+  ]);
+});
+
+test("a field is renamed by prune and rewrite, after which old code only reads", async () => {
+  const old = await prepared(OLD);
+  await old.insert({ id: "a", email: "a", city: "Rome" });
+  const renamed = { schema: schemaOf(({ city, ...user }) => ({ town: city, ...user })), version: 2 };
+  const users = await prepared(renamed);
+  await expect(users.update("a", { town: undefined })).rejects.toThrow("call rewrite()");
+  await users.prune();
+  await users.rewrite();
+  expect(await stored("users::")).toEqual({ "users::record:a": '{"town":"Rome","id":"a","email":"a"}' });
+  const calls = [fill(old, "b"), old.delete("a"), old.prepare(), old.prune(), old.rewrite(), old.clear()];
+  await Promise.all(calls.map((call) => expect(call).rejects.toMatchObject({ code: "OUTDATED" })));
+  expect(await old.get("a")).toEqual({ id: "a", email: "a" });
+});
+
+test.each<[string, (older: string) => Promise<unknown>]>([
+  ["one is deleted", () => kv.delete("users:definition~00")],
+  ["one is not JSON", () => kv.put("users:definition~31", "{")],
+  ["one is older", (older) => kv.put("users:definition~07", older)],
+  ["all are deleted", () => kv.deletePrefix("users:definition")],
+])("prepare restores the copies of the definition, and builds again, if %s", async (_, damage) => {
+  const old = await prepared(OLD);
+  const older = (await kv.get("users:definition~00"))!.text();
+  const users = await prepared(NEW);
+  await fill(old, "a");
+  await damage(older);
+  const inserts = await Promise.allSettled(names(32).map((email) => old.insert({ email })));
+  await expect(users.check()).rejects.toMatchObject(NOT_READY);
+  await users.prepare();
+  expect(await users.count(...RANK)).toBe(1 + inserts.filter(({ status }) => status === "fulfilled").length);
+  await users.repair();
+  expect(await users.check()).toEqual([]);
+});
+
+test("a higher format is refused, and left as it is", async () => {
+  const users = await prepared(NEW);
+  await fill(users, "a");
+  await users.list(...RANK);
+  await kv.putMany(Object.keys(await stored("users:definition")).map((key) => [key, '{"format":2}']));
+  const before = await stored();
+  const calls = [fill(users, "b"), users.list(...RANK), users.prepare(), users.prune(), users.repair(), users.clear()];
+  await Promise.all(calls.map((call) => expect(call).rejects.toMatchObject({ code: "OUTDATED" })));
+  expect(await stored()).toEqual(before);
+});
+
+test("check only reads, and repair mends the entries of its tenant", async () => {
+  const users = await prepared(UNIQUE);
+  const acme = users.tenant("acme");
+  await Promise.all([fill(acme, "abc"), fill(users, "x")]);
+  await kv.deleteMany(["users:acme:record:a", "users::email.1:=x#"]);
+  await kv.putJson("users:acme:record:b", { id: "b", email: "z" });
+  await kv.expire("users:acme:record:c", { ttlMs: 86_400_000 });
+  await kv.put("users:acme:note", "not of the collection");
+  expect(await acme.find("email", { email: "a" })).toBeNull();
+  await acme.insert({ id: "d", email: "a" });
+  expect([idsOf(await acme.list(...RANK)), await acme.count(...RANK)]).toEqual([["d", "c"], 4]);
+  for (const call of ["check", "repair"] as const) {
+    const problems = (await acme[call]()).map(({ kind, id = "" }) => kind + id);
+    expect(problems.sort()).toEqual(["missingb", "missingb", "missingc", "missingc", "stray", "stray", "stray"]);
+  }
+  expect([idsOf(await acme.list(...RANK)), await acme.count(...RANK)]).toEqual([["d", "c", "b"], 3]);
+  expect(await users.check()).toEqual([{ kind: "missing", key: "users::record:x", id: "x", index: "email" }]);
+  expect(await kv.get("users:acme:note")).not.toBeNull();
+});
+
+test("repair only reports duplicates and invalid records, which writes can mend", async () => {
+  const users = await prepared(UNIQUE);
+  await fill(users, "a");
+  await kv.putJson("users::record:b", { id: "b", email: "A" });
+  await kv.putJson("users::record:c", { id: "c", email: 7 });
+  await kv.put("users::record:d", Uint8Array.of(255));
+  await users.repair();
+  const problems = (await users.check()).map(({ kind, id }) => `${id} ${kind}`);
+  expect(problems.sort()).toEqual(["b duplicate", "c invalid", "d invalid"]);
+  await expect(users.list(...RANK)).rejects.toMatchObject({ code: "INVALID_VALUE", details: { id: "d" } });
+  await Promise.all([users.delete("b"), users.update("c", { email: "c" }), users.put({ id: "d", email: "d" })]);
+  expect([idsOf(await users.list(...RANK)), await users.check()]).toEqual([["a", "c", "d"], []]);
+});
+
+test("repair returns 1,000 problems, and mends all", async () => {
+  const users = await prepared({ indexes: { tag: { by: ["tags"] } } });
+  for (const id of names(21)) await kv.putJson(`users::record:${id}`, { id, tags: names(50) });
+  expect(await users.repair()).toHaveLength(1_000);
+  expect(Object.keys(await stored("users::tag"))).toHaveLength(1_050);
+});
