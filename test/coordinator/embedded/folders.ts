@@ -4,7 +4,9 @@ import os from "node:os";
 import path from "node:path";
 import { afterEach, beforeEach, vi } from "vitest";
 import { open, type OpenOptions } from "../../../coordinator/embedded/embedded.ts";
-import { attach } from "../../../coordinator/embedded/stores.ts";
+import { SharedAccess } from "../../../coordinator/embedded/sharing/shared-access.ts";
+import type { SharedDirectory } from "../../../coordinator/embedded/sharing/shared-directory.ts";
+import { attach, Clients } from "../../../coordinator/embedded/stores.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import { openWith } from "../../../shared/client/embedded/open.ts";
 import type { FileLayer } from "../../../storage-node/engine/wal/files.ts";
@@ -33,6 +35,12 @@ export async function opened(directory = data, options: OpenOptions = {}): Promi
   const kv = await open(directory, { ...PATIENT, ...options });
   clients.push(kv);
   return kv;
+}
+
+/** Opens `data` as another process would. The caller closes it. */
+export function openedElsewhere(directory: SharedDirectory): Promise<KvClient> {
+  const others = new Clients(data, new SharedAccess(directory), () => {});
+  return openWith((_, options) => others.attach(options), data, { ...PATIENT, shared: true });
 }
 
 /** The node's log is written through `files`. */

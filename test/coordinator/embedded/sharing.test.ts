@@ -5,24 +5,15 @@ import path from "node:path";
 import { expect, test } from "vitest";
 import { diskIsFull, StoreDirectory } from "../../../coordinator/embedded/directory.ts";
 import { ExclusiveAccess } from "../../../coordinator/embedded/exclusive-access.ts";
-import { SharedAccess } from "../../../coordinator/embedded/sharing/shared-access.ts";
-import { type SharedDirectory, sharedDirectory } from "../../../coordinator/embedded/sharing/shared-directory.ts";
+import { sharedDirectory } from "../../../coordinator/embedded/sharing/shared-directory.ts";
 import { Store } from "../../../coordinator/embedded/store.ts";
 import { Clients } from "../../../coordinator/embedded/stores.ts";
-import type { KvClient } from "../../../shared/client/client.ts";
-import { openWith } from "../../../shared/client/embedded/open.ts";
 import { lockDataDirectory } from "../../../shared/process/data-lock.ts";
-import { PATIENT } from "../../support/patient.ts";
 import { soon } from "../../support/polling.ts";
 import { freePort } from "../../support/ports.ts";
-import { data, opened, textOf, useDataDirectories } from "./folders.ts";
+import { data, opened, openedElsewhere, textOf, useDataDirectories } from "./folders.ts";
 
 useDataDirectories();
-
-function openedElsewhere(directory: SharedDirectory): Promise<KvClient> {
-  const clients = new Clients(data, new SharedAccess(directory), () => {});
-  return openWith((_, options) => clients.attach(options), data, { ...PATIENT, shared: true });
-}
 
 test("after a takeover on a full disk, gets and watches resume once there is space", async () => {
   const holder = await opened(data, { shared: true });
