@@ -6,7 +6,8 @@ import { addJob, bullmqBackend } from "../../../../shared/client/adapters/bullmq
 import { attempt, type KvClient } from "../../../../shared/client/client.ts";
 import { ADMIN, TeamCluster } from "../../../applications/team-cluster.ts";
 import { data, opened, openedElsewhere, useDataDirectories } from "../../../coordinator/embedded/folders.ts";
-import { arrayOf, declared, fill, idsOf, OLD, prepared, UNIQUE } from "./users.ts";
+import { toArray } from "../../../support/to-array.ts";
+import { declared, fill, idsOf, OLD, prepared, UNIQUE } from "./users.ts";
 
 const RANK = ["rank", { rank: 3 }] as const;
 
@@ -42,13 +43,13 @@ test.each<[string, () => Promise<KvClient>]>([
   const jobs = await queue.getWaiting();
   await queue.close();
   const id = (await users.find("email", { email: "C" }))?.["id"];
-  expect([jobs, await arrayOf(feed.read({ after: 0, wait: false }))]).toMatchObject([[{ data: id }], [{ value: id }]]);
+  expect([jobs, await toArray(feed.read({ after: 0, wait: false }))]).toMatchObject([[{ data: id }], [{ value: id }]]);
   const { next: after } = await users.list(...RANK, { limit: 1 });
   expect(idsOf(await users.list(...RANK, { after }))).toEqual(["b", id]);
   await users.prune();
   expect([await users.count(...RANK), await users.check()]).toEqual([3, []]);
   await users.clear();
-  expect(await arrayOf(kv.scan({ prefix: "users::" }))).toEqual([]);
+  expect(await toArray(kv.scan({ prefix: "users::" }))).toEqual([]);
 });
 
 test("a prefix may put the whole collection into one partition", async () => {

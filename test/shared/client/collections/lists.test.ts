@@ -2,7 +2,8 @@
 import fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { LONG } from "../../../support/long.ts";
-import { arrayOf, declared, fill, idsOf, kv, names, NEW, OLD, prepared, useStore } from "./users.ts";
+import { toArray } from "../../../support/to-array.ts";
+import { declared, fill, idsOf, kv, names, NEW, OLD, prepared, useStore } from "./users.ts";
 
 useStore();
 
@@ -42,7 +43,7 @@ test("a page has 20 records or up to 500, and gets past any number of stray entr
   const first = await users.list(...RANK);
   expect(idsOf(first)).toEqual(names(20));
   expect(idsOf(await users.list(...RANK, { limit: 500 }))).toEqual(names(500));
-  expect(idsOf({ items: await arrayOf(users.iterate(...RANK, { after: first.next })) })).toEqual(ids.slice(20));
+  expect(idsOf({ items: await toArray(users.iterate(...RANK, { after: first.next })) })).toEqual(ids.slice(20));
   await kv.deleteMany(ids.toSpliced(500, 1).map((id) => `users::record:${id}`));
   expect(await users.list(...RANK, { limit: 1 })).toMatchObject({ items: [{ id: "n0500" }], next: undefined });
 });

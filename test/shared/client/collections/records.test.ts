@@ -3,10 +3,10 @@ import { expect, test } from "vitest";
 import { advanceClock } from "../../../../coordinator/testing/cluster.ts";
 import { attempt, KvError } from "../../../../shared/client/client.ts";
 import type { Fields } from "../../../../shared/json.ts";
+import { toArray } from "../../../support/to-array.ts";
 import {
   afterGets,
   aroundCommits,
-  arrayOf,
   declared,
   EMAIL,
   fill,
@@ -42,7 +42,7 @@ test("any text is an id", async () => {
   const ids = ["", "\0", "\n", "%", "__proto__", "a:b~c#", "x".repeat(500), "\ufeffa", "😀"];
   await fill(users, ids);
   expect(idsOf(await users.list("rank", { rank: 3 }))).toEqual(ids);
-  expect(new Set(idsOf({ items: await arrayOf(users.all()) }))).toEqual(new Set(ids));
+  expect(new Set(idsOf({ items: await toArray(users.all()) }))).toEqual(new Set(ids));
   expect(await users.check()).toEqual([]);
 });
 
@@ -124,7 +124,7 @@ test("tenants have their own ids and unique values, and clear covers one", async
   await users.tenant("a").clear();
   await users.clear();
   expect(await Promise.all(tenants.map((it) => it.count("rank", { rank: 3 })))).toEqual([0, 0, 2, 2, 2, 2]);
-  expect([await stored("users:a:"), await arrayOf(users.all()), await users.check()]).toEqual([{}, [], []]);
+  expect([await stored("users:a:"), await toArray(users.all()), await users.check()]).toEqual([{}, [], []]);
 });
 
 test("entries expire with their record, also those of a later index", async () => {

@@ -7,6 +7,7 @@ import { createCollection } from "../../../../shared/client/collections/collecti
 import type { Committed } from "../../../../shared/client/results.ts";
 import type { Fields } from "../../../../shared/json.ts";
 import { PATIENT } from "../../../support/patient.ts";
+import { toArray } from "../../../support/to-array.ts";
 
 export type Users = ReturnType<typeof createCollection>;
 
@@ -73,14 +74,8 @@ export function idsOf({ items }: { readonly items: readonly Fields[] }): unknown
   return items.map(({ id }) => id);
 }
 
-export async function arrayOf<Item>(items: AsyncIterable<Item>): Promise<Item[]> {
-  const all: Item[] = [];
-  for await (const item of items) all.push(item);
-  return all;
-}
-
 export async function stored(prefix = "users:"): Promise<Record<string, string>> {
-  const entries = await arrayOf(kv.scan({ prefix, values: true }));
+  const entries = await toArray(kv.scan({ prefix, values: true }));
   return Object.fromEntries(entries.map((entry) => [entry.key, entry.text()]));
 }
 
