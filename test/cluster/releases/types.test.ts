@@ -1,12 +1,11 @@
 // Programs that compile with the types of a release compile with today's: the examples of its
 // manual, which come from the history of the repository, and uses of types that no example has.
-import { execFileSync, spawnSync } from "node:child_process";
-import fs from "node:fs";
-import os from "node:os";
+import { execFileSync } from "node:child_process";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
-import { beforeAll, expect, onTestFinished, test } from "vitest";
-import { HAS_PACKAGES, PACKAGES } from "../../clients/packages.ts";
+import { beforeAll, expect, test } from "vitest";
+import { compile } from "../../clients/compile.ts";
+import { HAS_PACKAGES } from "../../clients/packages.ts";
 import { codeBlocks } from "../../docs/markdown.ts";
 import { buildProgram } from "../../support/processes/node-process.ts";
 import { hasReleases, RELEASES } from "../../support/processes/release.ts";
@@ -14,8 +13,6 @@ import { hasReleases, RELEASES } from "../../support/processes/release.ts";
 const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
 /** Their examples import packages that `test/clients/install` brings. */
 const ADAPTER_PAGES = ["docs/adapters.md", "docs/schemas.md"];
-/** The manual says that examples use this client unless they have their own. */
-const GLOBALS = 'import type { KvClient } from "holdfast"; declare global { const kv: KvClient; }';
 
 const PROGRAMS = {
   a1b35d9: `
@@ -70,33 +67,4 @@ function examples(isWanted: (page: string) => boolean): Record<string, string> {
   }
   expect(names.size).toBeGreaterThan(10);
   return Object.fromEntries([...names].map(([text, name]) => [name, text]));
-}
-
-/** @returns the compiler's errors */
-function compile(programs: Readonly<Record<string, string>>): string {
-  const folder = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-types-"));
-  onTestFinished(() => fs.rmSync(folder, { recursive: true, force: true }));
-  const project = path.join(folder, "project");
-  for (const name of ["node_modules", "project"]) fs.mkdirSync(path.join(folder, name));
-  fs.symlinkSync(ROOT, path.join(folder, "node_modules/holdfast"));
-  for (const name of ["node_modules/@opentelemetry", "node_modules/bullmq"])
-    fs.symlinkSync(path.join(ROOT, name), path.join(folder, name));
-  if (HAS_PACKAGES) fs.symlinkSync(PACKAGES, path.join(project, "node_modules"));
-
-  fs.writeFileSync(path.join(project, "globals.d.mts"), GLOBALS);
-  for (const [name, text] of Object.entries(programs)) fs.writeFileSync(path.join(project, `${name}.mts`), text);
-  const compilerOptions = {
-    strict: true,
-    noEmit: true,
-    skipLibCheck: true,
-    module: "nodenext",
-    target: "es2022",
-    lib: ["es2023", "esnext.disposable"],
-    types: ["node"],
-    typeRoots: [path.join(ROOT, "node_modules/@types")],
-  };
-  fs.writeFileSync(path.join(project, "tsconfig.json"), JSON.stringify({ compilerOptions }));
-  const compiler = path.join(ROOT, "node_modules/typescript/bin/tsc");
-  const { stdout, stderr } = spawnSync(process.execPath, [compiler], { cwd: project, encoding: "utf8" });
-  return stdout + stderr;
 }
