@@ -11,8 +11,9 @@ import { SCHEMA_ISSUE_CHARS_MAX, SCHEMA_ISSUES_MAX } from "../limits.ts";
 export interface StandardSchema<Input = unknown, Output = Input> {
   readonly "~standard": {
     readonly version: 1;
-    readonly validate: (value: unknown) => Verdict<Output> | Promise<Verdict<Output>>;
+    // The compiler reports the first member that does not fit, and this one has a short message.
     readonly types?: { readonly input: Input; readonly output: Output } | undefined;
+    readonly validate: (value: unknown) => Verdict<Output> | Promise<Verdict<Output>>;
   };
 }
 

@@ -301,18 +301,21 @@ test("the types of both packages fit every module setting of TypeScript", () => 
   const files = CLIENTS.flatMap((name) => [`${name}.mts`, `${name}-require.cts`]);
   for (const file of files) {
     const name = file.replace(/(?:-require)?\.[cm]ts$/, "");
-    const source = `import { connect, type KvClient } from "${name}";
+    const source = `import { connect, type KvClient, type StandardSchema } from "${name}";
 import { KeyvStore } from "${name}/keyv";
 import { RateLimitStore } from "${name}/rate-limit";
 import { SessionStore } from "${name}/session";
 import { storageDriver } from "${name}/unstorage";
 ${ADAPTERS}
 export const all = connect("127.0.0.1:7401").then(adapters);
+export const users = (kv: KvClient, schema: StandardSchema<{ id: string; city: string }>) =>
+  kv.collection("users", { schema, indexes: { city: { by: ["city"] } } });
+export const page = (of: ReturnType<typeof users>) => of.tenant("acme").list("city", { city: "Rome" });
 `;
     writeFileSync(path.join(project, file), source);
   }
   for (const module of variants(["commonjs", "nodenext"], ["commonjs", "node16", "nodenext", "esnext"]))
-    expect(compile(files, ["--module", module]), module).toBe("");
+    expect(compile(files, ["--module", module, "--declaration"]), module).toBe("");
 });
 
 test("the types of the client need no TypeScript 5.6", () => {
