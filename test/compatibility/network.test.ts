@@ -41,6 +41,16 @@ describe("a program on a network", () => {
     expect(failed).toEqual([]);
   });
 
+  // Like every write after a silence, an insert also waits for a ping (C8).
+  test.for([
+    ["insert", 3],
+    ["insert after a pause", 4],
+    ["list", 3],
+    ["list after a pause", 3],
+  ] as const)("a collection's %s takes at most %i round trips", ([call, tripsMax]) => {
+    expect(today.answers[`Collection.${call}`]?.value).toBeLessThanOrEqual(tripsMax);
+  });
+
   test("does as well as on the best release, except for the intended round trips", () => {
     const intended: Record<string, number> = {};
     for (const answer of EXTRA_ROUND_TRIPS.flatMap(({ answers }) => answers))

@@ -8,6 +8,7 @@ import { writeFileSync } from "node:fs";
 import { report } from "./answers.ts";
 import { useAdapters } from "./library/adapters.ts";
 import { useClient } from "./library/client.ts";
+import { useCollections } from "./library/collections.ts";
 import { useEmbedded, useTesting } from "./library/hosts.ts";
 import { useObjects } from "./library/objects.ts";
 import { loadLibrary } from "./library/tracking.ts";
@@ -39,6 +40,7 @@ void kv.close(); // in 0.5.0 it never resolves after a write with `signal: null`
 await useAdministration(cluster);
 await useNodeServer(cluster);
 await useEmbedded(library);
+await useCollections(library);
 await useTesting(library);
 await useLocalCluster(library);
 writeFileSync("report.json", JSON.stringify(report()));

@@ -34,6 +34,7 @@ const CALLS: Readonly<Record<string, string>> = {
   AdapterOptions: "KeyvStore",
   Bounds: "KvClient.increment",
   ClusterOptions: "startCluster",
+  CollectionOptions: "KvClient.collection",
   Conditions: "KvClient.put",
   ConnectOptions: "connect",
   CountOptions: "KvClient.count",
@@ -41,17 +42,22 @@ const CALLS: Readonly<Record<string, string>> = {
   DriverOptions: "default",
   ExpireOptions: "KvClient.expire",
   IncrementOptions: "KvClient.increment",
+  ListOptions: "TenantRecords.list",
   LiveOptions: "KvClient.live",
   LockOptions: "KvClient.lock",
   OpenOptions: "open",
   OperationOptions: "KvClient.get",
   PortOptions: "open",
   PutOptions: "KvClient.put",
+  RangeOptions: "TenantRecords.count",
   ReadOptions: "Stream.read",
+  RecordOptions: "TenantRecords.get",
+  RecordWriteOptions: "TenantRecords.insert",
   ScanOptions: "KvClient.scan",
   ScanPageOptions: "KvClient.scanPage",
   SessionStoreOptions: "SessionStore",
   StreamOptions: "KvClient.stream",
+  UpkeepOptions: "Collection.prepare",
   WatchOptions: "KvClient.watch",
 };
 const tracked = new WeakSet<object>();
@@ -82,6 +88,7 @@ function offerOptions(): void {
   const adapters = readdirSync(path.join(BUILD, "shared/client/adapters")).filter((name) => name.endsWith(".ts"));
   const sources = [
     "shared/client/options.ts",
+    "shared/client/collections/types.ts",
     "shared/client/embedded/options.ts",
     "coordinator/testing/test-cluster.ts",
     "coordinator/testing/cluster.ts",

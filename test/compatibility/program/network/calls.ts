@@ -5,6 +5,7 @@ import type * as Bullmq from "bullmq";
 import type { KvClient } from "../../../../shared/client/client.ts";
 import { all, TTL_MS } from "../answers.ts";
 import { packageOfBuild } from "../build.ts";
+import { type Issues, issuesOf, WEB, withIssues } from "../library/collections.ts";
 import { type Library, track } from "../library/tracking.ts";
 
 interface Surroundings {
@@ -100,6 +101,41 @@ const CLIENT: Table = {
   }),
 };
 
+/** It has not read its definition yet. */
+async function collection({ kv, other }: Surroundings, prefix: string, records: number): Promise<Issues> {
+  await withIssues(other.prefix(prefix), records);
+  return issuesOf(kv.prefix(prefix));
+}
+
+const COLLECTIONS: Table = {
+  ...rows("Collection", (given) => collection(given, "spread:", 21), {
+    insert: (issues) => issues.insert({ ...WEB, slug: "new" }),
+    list: (issues) => issues.list("rank", WEB, { limit: 20 }),
+    "list of two pages": async (issues) => issues.list("rank", WEB, { after: (await issues.list("rank", WEB)).next }),
+  }),
+  ...rows("Collection", (given) => collection(given, PARTITION, 2), {
+    get: (issues) => issues.get("1"),
+    "get of a tenant": (issues) => issues.tenant("acme").get("1"),
+    getMany: (issues) => issues.getMany(["1", "2"]),
+    find: (issues) => issues.find("slug", { ...WEB, slug: "issue-1" }),
+    put: (issues) => issues.put({ ...WEB, id: "1", slug: "new" }),
+    update: (issues) => issues.update("1", { rank: 9 }),
+    delete: (issues) => issues.delete("1"),
+    iterate: (issues) => all(issues.iterate("rank", WEB)),
+    count: (issues) => issues.count("rank", WEB),
+    all: (issues) => all(issues.all()),
+    clear: (issues) => issues.clear(),
+    check: (issues) => issues.check(),
+    repair: (issues) => issues.repair(),
+    prepare: (issues) => issues.prepare(),
+    prune: (issues) => issues.prune(),
+    rewrite: (issues) => issues.rewrite(),
+  }),
+  ...rows("Collection", ({ kv }) => issuesOf(kv.prefix(PARTITION)), {
+    "prepare for the first time": (issues) => issues.prepare(),
+  }),
+};
+
 async function keyv({ kv, library }: Surroundings): Promise<InstanceType<Library["./keyv"]["KeyvStore"]>> {
   const store = new library["./keyv"].KeyvStore(kv.prefix(PARTITION));
   await store.set("a", "1");
@@ -178,7 +214,7 @@ const ADAPTERS: Table = {
   }),
 };
 
-export const CALLS: Table = { ...WRITES, ...CLIENT, ...ADAPTERS };
+export const CALLS: Table = { ...WRITES, ...CLIENT, ...ADAPTERS, ...COLLECTIONS };
 
 export const BULK_CALLS: Table = rows("KvClient", partitionWith(PAIRS), {
   getMany: (kv) => fulfilled(kv.getMany(KEYS)),
