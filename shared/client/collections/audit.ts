@@ -12,7 +12,7 @@ import type { CommitOptions } from "../options.ts";
 import { Transaction } from "../transaction.ts";
 import { limitsOf } from "./arguments.ts";
 import type { Seen } from "./definition.ts";
-import { entriesOf, type EntryKey, type RecordKey, type StoredIndex } from "./format.ts";
+import { entriesOf, type EntryKey, type RecordKey, recordKey, type StoredIndex } from "./format.ts";
 import { decode, invalid } from "./record-codec.ts";
 import type { Store } from "./store.ts";
 import type { CollectionProblem, UpkeepOptions } from "./types.ts";
@@ -85,7 +85,7 @@ async function examineEntry(store: Store, view: View, entry: EntryKey): Promise<
   const [{ definition }, value] = await Promise.all([store.definition.read(view), view.get(key)]);
   if (!value) return [];
   const index = definition.indexes.find(({ number }) => number === indexNumber);
-  const [owner] = index ? await store.ownersOf(view, scope, index, [{ key, id: value.text }]) : [];
+  const owner = index && (await store.ownerOf(view, index, key, recordKey(scope, value.text)));
   return owner ? [] : [{ problem: { kind: "stray", ...locate(store, entry) }, mend: [key, undefined] }];
 }
 

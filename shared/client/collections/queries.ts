@@ -1,15 +1,26 @@
 // Reads records through an index: by a unique value, or a range of a sorted one.
 //
-// Entries only point to records. A record that has lost its entry by the time it is read is left
-// out. And a result only counts if the definition was the same before and after its entries were
-// read, because `prune` may have begun to delete them.
+// Entries only point to records. A record is listed at the place that it has when it is read, so an
+// update of its sort field does not hide it. And a result only counts if the definition was the
+// same before and after its entries were read, because `prune` may have begun to delete them.
 import { badRequest, KvError } from "../../errors.ts";
+import { fieldsIn } from "../../json.ts";
 import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../limits.ts";
 import { compareKeys, nextKey } from "../../model/record.ts";
 import { quotedKey } from "../../text.ts";
+import type { ScanPage } from "../results.ts";
 import { limitsOf, scalarOf, whereOf } from "./arguments.ts";
 import type { Seen } from "./definition.ts";
-import { encodeValue, groupsOf, isCut, SORTED_TEXT_BYTES, type StoredIndex } from "./format.ts";
+import {
+  encodeValue,
+  entriesOf,
+  groupsOf,
+  isCut,
+  type RecordKey,
+  recordKey,
+  SORTED_TEXT_BYTES,
+  type StoredIndex,
+} from "./format.ts";
 import type { Store, StoredRecord } from "./store.ts";
 import type { ListOptions, RangeOptions, RecordPage } from "./types.ts";
 import { PlainView, textOf, type View } from "./views.ts";
@@ -34,6 +45,10 @@ interface Range {
   readonly to: string | undefined;
 }
 
+interface Listed extends StoredRecord {
+  readonly sortKey: string;
+}
+
 export class Queries {
   readonly #store: Store;
   /** Saves a query its first round trip. */
@@ -47,9 +62,9 @@ export class Queries {
     const group = await this.#group(view, query, true);
     const { index, prefix: key } = group;
     const entry = key !== "" && this.#store.fits(key) ? await view.get(key) : undefined;
-    const [isCurrent, [owner]] = await Promise.all([
+    const [isCurrent, owner] = await Promise.all([
       this.#isCurrent(view, group),
-      this.#store.ownersOf(view, query.scope, index, entry ? [{ key, id: entry.text }] : []),
+      entry && this.#store.ownerOf(view, index, key, recordKey(query.scope, entry.text)),
     ]);
     // The value may have passed to another record between the two reads.
     if (isCurrent && (owner || !entry || entry.version === strayVersion)) return owner;
@@ -61,29 +76,47 @@ export class Queries {
     const { limit = LIST_LIMIT_DEFAULT, reverse } = options;
     const view = new PlainView(client, options);
     const group = await this.#group(view, query, false, options.after);
-    const scan = { ...rangeOf(group, options), ...limitsOf(options), reverse, values: true };
+    const range = rangeOf(group, options);
+    const scan = { ...range, ...limitsOf(options), reverse, values: true };
     // By id, because a record that moves can be met twice. One more shows that a next page exists.
-    const found = new Map<string, { readonly record: StoredRecord; readonly key: string }>();
+    const found = new Map<string, Listed>();
     let pageKeys = limit + 1;
     let cursor: string | undefined;
     do {
       const page = await client.scanPage({ ...scan, pageKeys, cursor });
-      const entries = page.entries.map((entry) => ({ key: entry.key, id: textOf(entry) }));
-      const [isCurrent, owners] = await Promise.all([
+      const named = page.entries.map((entry) => recordKey(query.scope, textOf(entry)));
+      const [isCurrent, records] = await Promise.all([
         this.#isCurrent(view, group),
-        this.#store.ownersOf(view, query.scope, group.index, entries),
+        this.#within(view, group.index, scannedPart(range, page, reverse), named),
       ]);
       if (!isCurrent) return await this.list(query, options);
-      for (const [place, { key, id }] of entries.entries()) {
-        const record = owners[place];
-        if (record && !found.has(id)) found.set(id, { record, key });
-      }
+      for (const record of records) found.set(record.at.id, record);
       ({ cursor } = page);
       pageKeys = Math.min(2 * pageKeys, LIST_LIMIT_MAX); // to get past many stray entries
     } while (cursor !== undefined && found.size <= limit);
-    const shown = [...found.values()].slice(0, limit);
-    const last = found.size > limit ? shown.at(-1) : undefined;
-    return { items: shown.map(({ record }) => record), next: last && cursorAt(group, last.key) };
+    const sorted = [...found.values()].sort((one, other) => compareKeys(one.sortKey, other.sortKey));
+    const items = (reverse ? sorted.reverse() : sorted).slice(0, limit);
+    const last = found.size > limit ? items.at(-1) : undefined;
+    return { items, next: last && cursorAt(group.index, last.sortKey) };
+  }
+
+  /** Reads records, and returns those whose place is now in the range. */
+  async #within(
+    view: View,
+    index: StoredIndex,
+    { prefix, from, to }: Range,
+    named: readonly RecordKey[],
+  ): Promise<Listed[]> {
+    const values = await this.#store.readRecords(view, named);
+    return named.flatMap((at, place) => {
+      const text = values[place]?.text;
+      if (text === undefined) return [];
+      const entry = [...entriesOf(at, fieldsIn(text), [index]).keys()].find((key) => key.startsWith(prefix));
+      if (entry === undefined) return [];
+      const sortKey = entry.slice(prefix.length);
+      const isWithin = compareKeys(sortKey, from) >= 0 && (to === undefined || compareKeys(sortKey, to) < 0);
+      return isWithin ? [{ at, text, sortKey }] : [];
+    });
   }
 
   async count(query: Query, options: RangeOptions): Promise<number> {
@@ -138,6 +171,13 @@ function rangeOf({ index, prefix }: Group, options: ListOptions): Range {
   return { prefix, from: lower(from, to), to };
 }
 
+/** The range up to the end of a page. A record that has moved beyond it belongs to a later one. */
+function scannedPart(range: Range, { keys, cursor }: ScanPage, reverse = false): Range {
+  const last = keys.at(-1)?.slice(range.prefix.length);
+  if (cursor === undefined || last === undefined) return range;
+  return reverse ? { ...range, from: last } : { ...range, to: nextKey(last) };
+}
+
 function lower(one: string, other: string | undefined): string {
   return other !== undefined && compareKeys(other, one) < 0 ? other : one;
 }
@@ -150,8 +190,8 @@ function boundOf({ sort }: StoredIndex, name: "from" | "to", { [name]: value }: 
   throw new KvError("TOO_LARGE", `an index sorts text by its first ${SORTED_TEXT_BYTES} bytes: shorten ${name}`);
 }
 
-function cursorAt({ index, prefix }: Group, key: string): string {
-  return `${index.number}.${Buffer.from(key.slice(prefix.length)).toString("base64url")}`;
+function cursorAt({ number }: StoredIndex, sortKey: string): string {
+  return `${number}.${Buffer.from(sortKey).toString("base64url")}`;
 }
 
 function parseCursor(cursor: string): { readonly indexNumber: number; readonly sortKey: string } {

@@ -105,29 +105,17 @@ export class Store {
     return records.map(({ key }) => (this.fits(key) ? values.next().value : undefined));
   }
 
-  /** For each entry, the record that it names, if that really has the entry. If not, it is stray. */
-  async ownersOf(
-    view: View,
-    scope: string,
-    index: StoredIndex,
-    entries: readonly { readonly key: string; readonly id: string }[],
-  ): Promise<(StoredRecord | undefined)[]> {
-    const named = entries.map(({ key, id }) => ({ key, at: recordKey(scope, id) }));
-    const values = await this.readRecords(
-      view,
-      named.map(({ at }) => at),
-    );
-    return named.map(({ key, at }, place) => {
-      const text = values[place]?.text;
-      return text !== undefined && entriesOf(at, fieldsIn(text), [index]).has(key) ? { at, text } : undefined;
-    });
+  /** The record that an entry names, if it really has that entry. If not, the entry is stray. */
+  async ownerOf(view: View, index: StoredIndex, key: string, at: RecordKey): Promise<StoredRecord | undefined> {
+    const text = (await this.readRecords(view, [at]))[0]?.text;
+    return text !== undefined && entriesOf(at, fieldsIn(text), [index]).has(key) ? { at, text } : undefined;
   }
 
   /** Reads an entry of a record. `rival` is another record that has the same unique value. */
   async readEntry(view: View, at: RecordKey, key: string, index: StoredIndex): Promise<FoundEntry> {
     const value = await view.get(key);
     if (!value || value.text === at.id) return { key, index, value, rival: undefined };
-    const [owner] = await this.ownersOf(view, at.scope, index, [{ key, id: value.text }]);
+    const owner = await this.ownerOf(view, index, key, recordKey(at.scope, value.text));
     return { key, index, value, rival: owner?.at };
   }
 }

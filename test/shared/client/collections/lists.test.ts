@@ -106,3 +106,22 @@ test("a record that leaves its group after the scan is not listed", async () => 
   });
   expect(await users.list(...RANK, { limit: 1 })).toMatchObject({ items: [{ id: "b" }], next: expect.any(String) });
 });
+
+test("a record that moves between the scan and its read is listed once, at its new place", async () => {
+  const users = await prepared(NEW);
+  await fill(users, "bdfhj");
+  for (const reverse of [false, true])
+    for (const limit of [1, 2, 5])
+      for (const email of "acegik") {
+        const id = reverse ? "j" : "b";
+        vi.spyOn(kv, "scanPage").mockImplementationOnce(async (options) => {
+          const page = await kv.scanPage(options);
+          await users.update(id, { email });
+          return page;
+        });
+        const { items, next: after } = await users.list(...RANK, { limit, reverse });
+        const rest = after === undefined ? [] : await toArray(users.iterate(...RANK, { after, reverse }));
+        expect([...items, ...rest]).toEqual((await users.list(...RANK, { reverse })).items);
+        await users.update(id, { email: id });
+      }
+});

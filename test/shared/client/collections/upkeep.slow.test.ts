@@ -224,7 +224,7 @@ test("check only reads, and repair mends the entries of its tenant", async () =>
   await kv.put("users:acme:note", "not of the collection");
   expect(await acme.find("email", { email: "a" })).toBeNull();
   await acme.insert({ id: "d", email: "a" });
-  expect([idsOf(await acme.list(...RANK)), await acme.count(...RANK)]).toEqual([["d", "c"], 4]);
+  expect([idsOf(await acme.list(...RANK)), await acme.count(...RANK)]).toEqual([["d", "c", "b"], 4]);
   for (const call of ["check", "repair"] as const) {
     const problems = (await acme[call]()).map(({ kind, id = "" }) => kind + id);
     expect(problems.sort()).toEqual(["missingb", "missingb", "missingc", "missingc", "stray", "stray", "stray"]);
