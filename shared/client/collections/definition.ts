@@ -21,7 +21,7 @@ import {
 } from "./format.ts";
 import { PlainView, type Value, type View } from "./views.ts";
 
-const EMPTY: Definition = { format: FORMAT, minVersion: 0, lastNumber: 0, indexes: [] };
+const EMPTY: Definition = { format: FORMAT, minVersion: 0, maxVersion: 0, lastNumber: 0, indexes: [] };
 
 /** A definition as this process has read it. */
 export interface Seen {
@@ -59,6 +59,14 @@ export class StoredDefinition {
     if (unenforced) throw this.notBuilt(unenforced);
   }
 
+  /** Older code would remove the indexes and fields of newer code. @throws KvError OUTDATED */
+  checkIsNewest({ definition: { maxVersion } }: Seen): void {
+    const { version } = this.#declaration;
+    if (version >= maxVersion) return;
+    const advice = "call it from the newer code, or raise version after a rollback";
+    throw this.#outdated(`is used by version ${maxVersion}, and this code has ${version}: ${advice}`);
+  }
+
   /** @throws KvError NOT_READY unless the copies agree, or CONDITION_FAILED after a conflict */
   async checkCopies(limits: CommitOptions): Promise<void> {
     const copies = await new PlainView(this.#client, limits).getMany(this.#keys);
@@ -76,7 +84,7 @@ export class StoredDefinition {
     const copies = await new PlainView(this.#client, limits).getMany(this.#keys);
     const { isWhole, now } = this.#merge(copies);
     this.#checkVersion(now.definition);
-    const definition = changed(now);
+    const definition = { ...changed(now), maxVersion: Math.max(now.definition.maxVersion, this.#declaration.version) };
     const text = JSON.stringify(definition);
     if (isWhole && text === copies[0]?.text) return now;
     return { definition, own: this.#ownOf(definition), version: await this.#commit(copies, text, limits) };
@@ -114,6 +122,7 @@ export class StoredDefinition {
     const definition = {
       ...newest,
       minVersion: Math.max(...all.map(({ minVersion }) => minVersion)),
+      maxVersion: Math.max(...all.map(({ maxVersion }) => maxVersion)),
       indexes: newest.indexes.map((index) => ({ ...index, ready: false })),
     };
     return { isWhole: false, now: { definition, own: this.#ownOf(definition), version: undefined } };

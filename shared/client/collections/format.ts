@@ -45,6 +45,8 @@ export interface Definition {
   readonly format: number;
   /** Code with a lower `version` may not write. */
   readonly minVersion: number;
+  /** The highest `version` that has prepared or pruned. A lower one may not prune or rewrite. */
+  readonly maxVersion: number;
   readonly lastNumber: number;
   readonly indexes: readonly StoredIndex[];
 }

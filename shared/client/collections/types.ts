@@ -18,7 +18,10 @@ export interface CollectionOptions<Input, Output, Indexes, Unique> {
   readonly unique?: [Unique] extends [never]
     ? Unique
     : Readonly<Record<string, NonNullable<SortedIndex<Output>["by"]>>> | undefined;
-  /** After this code's `prune`, code with a lower version cannot write: OUTDATED. Default: 0. */
+  /**
+   * After this code's `prepare`, code with a lower version cannot prune or rewrite. After its
+   * `prune`, that code cannot write at all. Both are OUTDATED. Default: 0.
+   */
   readonly version?: number | undefined;
 }
 

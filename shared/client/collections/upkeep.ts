@@ -75,11 +75,7 @@ async function build(store: Store, seen: Seen, options: UpkeepOptions): Promise<
 
 /** Also deletes the entries that an interrupted call has left. */
 export async function prune(store: Store, options: UpkeepOptions): Promise<void> {
-  const { definition } = await redefine(store, options, (now) => ({
-    ...now.definition,
-    minVersion: store.declaration.version,
-    indexes: [...now.own.values()],
-  }));
+  const { definition } = await redefine(store, options, (now) => onlyDeclared(store, now));
   const kept = definition.indexes.map(({ number }) => number);
   await walk(store, options, {
     prefix: store.root,
@@ -91,12 +87,23 @@ export async function prune(store: Store, options: UpkeepOptions): Promise<void>
   });
 }
 
+function onlyDeclared(store: Store, now: Seen): Definition {
+  store.definition.checkIsNewest(now);
+  const indexes = now.definition.indexes.filter((index) => {
+    const declared = now.own.get(index.name);
+    // A unique index guards its values until its successor does.
+    return index === declared || (index.unique && index.ready && declared?.ready === false);
+  });
+  return { ...now.definition, minVersion: store.declaration.version, indexes };
+}
+
 export function rewrite(store: Store, options: UpkeepOptions): Promise<void> {
   const { schema } = store.declaration;
   return walk(store, options, {
     prefix: store.root,
     onRecord: (at) =>
-      writeRecord(store, at, options, (before) => {
+      writeRecord(store, at, options, (before, seen) => {
+        store.definition.checkIsNewest(seen);
         if (!before) return undefined;
         const { text } = encode(schema, at, decode(schema, at, before.text));
         return text === before.text ? before : { text, expiry: before.expiry };

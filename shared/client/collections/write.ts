@@ -2,6 +2,7 @@
 import { KvError } from "../../errors.ts";
 import { fieldsIn } from "../../json.ts";
 import { quotedKey } from "../../text.ts";
+import type { Seen } from "./definition.ts";
 import { entriesOf, type RecordKey, type StoredIndex } from "./format.ts";
 import { withDetails } from "./record-codec.ts";
 import type { Store } from "./store.ts";
@@ -22,13 +23,13 @@ export async function writeRecord<After extends Value | undefined>(
   store: Store,
   at: RecordKey,
   options: RecordOptions,
-  change: (before: Value | undefined) => After,
+  change: (before: Value | undefined, seen: Seen) => After,
 ): Promise<Replaced<After>> {
   try {
     return await store.write(at, options, async (view) => {
       const [seen, [before]] = await Promise.all([store.definition.read(view), store.readRecords(view, [at])]);
       store.definition.checkWritable(seen);
-      const replaced = { before, after: change(before) };
+      const replaced = { before, after: change(before, seen) };
       if (replaced.after !== before) await replace(store, view, at, seen.definition.indexes, replaced);
       return replaced;
     });

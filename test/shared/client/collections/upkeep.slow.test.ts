@@ -254,3 +254,26 @@ test("repair returns 1,000 problems, and mends all", async () => {
   expect(await users.repair()).toHaveLength(1_000);
   expect(Object.keys(await stored("users::tag"))).toHaveLength(1_050);
 });
+
+test("old code can neither prune nor rewrite what a higher version has prepared", async () => {
+  await fill(await prepared(NEW), "a");
+  const old = await prepared(OLD);
+  const before = await stored();
+  for (const call of ["prune", "rewrite"] as const)
+    await expect(old[call]()).rejects.toMatchObject({ code: "OUTDATED" });
+  expect(await stored()).toEqual(before);
+  await declared({ ...OLD, version: NEW.version }).prune();
+  expect(await stored("users::rank")).toEqual({});
+});
+
+test("prune keeps a unique index until its successor is ready", async () => {
+  await fill(await prepared({ unique: { email: ["email"] } }), "aA");
+  const users = declared(UNIQUE);
+  await expect(users.prepare()).rejects.toMatchObject({ code: "CONDITION_FAILED" });
+  await users.prune();
+  expect(Object.keys(await stored("users::email.1"))).toHaveLength(2);
+  await users.delete("A");
+  await users.prepare();
+  await users.prune();
+  expect(await stored("users::email.1")).toEqual({});
+});
