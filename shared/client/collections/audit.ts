@@ -46,7 +46,8 @@ export async function audit(
   };
   await walk(store, options, {
     prefix,
-    onRecord: (at) => report((view) => examineRecord(store, view, at, ({ ready }) => ready)),
+    // An unfinished build may have passed the record before it was restored.
+    onRecord: (at) => report((view) => examineRecord(store, view, at, ({ ready }) => ready || mode === "repair")),
     onEntry: (entry) => report((view) => examineEntry(store, view, entry)),
   });
   return problems;

@@ -277,3 +277,11 @@ test("prune keeps a unique index until its successor is ready", async () => {
   await users.prune();
   expect(await stored("users::email.1")).toEqual({});
 });
+
+test("repair covers the records that an interrupted build has passed", async () => {
+  await withMany();
+  await interrupted(declared(NEW), "prepare");
+  await kv.putMany(names(20).map((id) => [`users:acme:record:${id}`, JSON.stringify({ id, email: id })]));
+  await declared(NEW).tenant("acme").repair();
+  expect(await (await prepared(NEW)).tenant("acme").count(...RANK)).toBe(20);
+});
