@@ -69,7 +69,10 @@ export function encodePatch(schema: StandardSchema, at: RecordKey, text: string,
   const old = normalized(schema, at, text);
   const wanted = fieldsIn(encode(schema, at, { ...(old ?? stored), ...patch, id: at.id }).text);
   const names = Object.keys({ ...old, ...wanted, ...patch });
-  const isChanged = (name: string): boolean => !old || !isDeepStrictEqual(old[name], wanted[name]);
+  // The schema may read another stored value as this one. An equal object may have newer fields.
+  const isSet = (name: string): boolean =>
+    Object.hasOwn(patch, name) && Object.hasOwn(wanted, name) && !isObject(wanted[name]);
+  const isChanged = (name: string): boolean => !old || isSet(name) || !isDeepStrictEqual(old[name], wanted[name]);
   const unstored = Object.keys(wanted).filter((name) => !Object.hasOwn(stored, name));
   // The second attempt also stores what the schema supplies, such as a default of the current time.
   for (const added of [unstored.filter((name) => Object.hasOwn(patch, name)), unstored]) {

@@ -182,3 +182,10 @@ test("after an unknown outcome, an insert with details.id cannot duplicate the r
     details: { index: "id" },
   });
 });
+
+test("an update stores the value that it names, even if the schema already reads the record so", async () => {
+  await (await prepared({})).insert({ id: "a", city: "ROME" });
+  const schema = schemaOf(({ id, city }) => ({ id, city: String(city).toLowerCase() }));
+  await (await prepared({ schema })).update("a", { city: "rome" });
+  expect((await kv.get("users::record:a"))?.json()).toEqual({ id: "a", city: "rome" });
+});
