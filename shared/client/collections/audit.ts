@@ -1,4 +1,4 @@
-// Compares records with their index entries, for `check`, `repair` and the build of an index.
+// Compares records with their index entries, for `check`, `repair` and builds (I3, I6).
 //
 // A concurrent write can mislead the reads, so a commit confirms each finding. A key without one
 // needs no commit, and locks nothing: later writes keep it right.

@@ -1,4 +1,4 @@
-// Reads and changes the stored definition of a collection: its indexes, and their states.
+// Reads and changes the stored definition of a collection: its indexes, and their states (I1, I7).
 //
 // Every write reads one copy in its transaction, and a change replaces all copies in one commit.
 // After that commit, no write that has seen the old definition can commit. So, unlike in F1 (Rae et

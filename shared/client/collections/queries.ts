@@ -1,4 +1,4 @@
-// Reads records through an index: by a unique value, or a range of a sorted one.
+// Reads records through an index: by a unique value, or a range of a sorted one (I4, I5).
 //
 // Entries only point to records. A record is listed at the place that it has when it is read, so an
 // update of its sort field does not hide it. And a result only counts if the definition was the

@@ -105,7 +105,7 @@ export class Store {
     return records.map(({ key }) => (this.fits(key) ? values.next().value : undefined));
   }
 
-  /** The record that an entry names, if it really has that entry. If not, the entry is stray. */
+  /** The record that an entry names, if it really has that entry (I4). If not, that is stray. */
   async ownerOf(view: View, index: StoredIndex, key: string, at: RecordKey): Promise<StoredRecord | undefined> {
     const text = (await this.readRecords(view, [at]))[0]?.text;
     return text !== undefined && entriesOf(at, fieldsIn(text), [index]).has(key) ? { at, text } : undefined;

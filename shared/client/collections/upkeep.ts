@@ -22,7 +22,7 @@ export async function prepare(store: Store, options: UpkeepOptions): Promise<voi
   while (unbuiltIn(seen).length > 0) {
     const { version } = seen;
     await build(store, seen, options);
-    // A build only holds for the definition that it began with.
+    // A build only holds for the definition that it began with (I7).
     seen = await redefine(store, options, (now) => (now.version === version ? asReady(now) : withDeclared(store, now)));
   }
 }
@@ -80,7 +80,7 @@ export async function prune(store: Store, options: UpkeepOptions): Promise<void>
   await walk(store, options, {
     prefix: store.root,
     onEntry: async ({ key, indexNumber }) => {
-      // A higher number belongs to an index that was added meanwhile.
+      // A higher number belongs to an index that was added meanwhile (I8).
       if (indexNumber > definition.lastNumber || kept.includes(indexNumber)) return;
       await store.client.delete(key, { ...limitsOf(options), consistency: "quorum", found: false });
     },

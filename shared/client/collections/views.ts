@@ -82,7 +82,7 @@ export class TransactionView implements View {
     return view;
   }
 
-  /** Calls take turns. Otherwise two concurrent inserts would both find a unique value free. */
+  /** Calls take turns (I2), or two concurrent inserts would both find a unique value free. */
   inTurn<Result>(call: (view: TransactionView) => Promise<Result>): Promise<Result> {
     const run = (): Promise<Result> => call(this).finally(() => this.#calls--);
     const result = this.#calls++ > 0 && this.#lastCall ? this.#lastCall.then(run, run) : run();

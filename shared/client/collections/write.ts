@@ -1,4 +1,5 @@
-// Changes one record and its index entries in a transaction. No other code changes a record.
+// Changes one record and its index entries in a transaction (I1, I2, I3). No other code changes a
+// record.
 import { KvError } from "../../errors.ts";
 import { fieldsIn } from "../../json.ts";
 import { quotedKey } from "../../text.ts";
