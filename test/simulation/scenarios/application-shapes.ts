@@ -1,4 +1,6 @@
 // Scenarios with applications on top of the client library. The others are in shapes.ts.
+import { constantId } from "../mutants/thresholds.ts";
+import { embedded } from "./embedded-shape.ts";
 import type { ApplicationPlan } from "../workloads/applications.ts";
 import { COUNTER } from "../workloads/operations.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
@@ -229,6 +231,38 @@ function erasing(random: Random): Scenario {
   return { ...streaming(random), applications };
 }
 
+/** Two releases use a collection while its indexes change, and SQLite judges them (I1–I8). */
+function collections(random: Random): Scenario {
+  const timeoutMs = pick(random, [400, 2_000]);
+  const pageKeys = constantId("shared/client/collections/walk.ts", "PAGE_KEYS");
+  const cluster: Scenario = {
+    ...only(random, 1, { does: "collections", clients: 1, rounds: 1, pauseMsMax: 0, timeoutMs }),
+    nodes: pick(random, [1, 3, 3, 4]),
+    zones: false,
+    faults: pick<readonly Fault[]>(random, [
+      ["lose answers", "delay answers", "lose writes"],
+      ["break connections", "stop leader", "hand over"],
+      ["pause node", "partition", "crash node", "crash coordinator"],
+      ["lose acknowledgements", "strand leader", "power cut"],
+    ]),
+    breakage: pick(random, [0, 0, 0.002]),
+    lateness: pick(random, [0, 1]),
+  };
+  const scenario = chance(random, 0.2) ? embedded(random, cluster) : cluster;
+  return {
+    ...scenario,
+    // Filled disks stay full until the clients are done, and these need their writes to finish.
+    faults: scenario.faults.map((fault) => (fault === "fill disks" ? "disk full" : fault)),
+    faultEveryMs: pick(random, [1_200, 2_500]),
+    downMsMax: 1_000,
+    // With most thresholds lowered, the walks make a run five times as long.
+    thresholdShare: pick(random, [0, 0.05, 0.2]),
+    thresholds: chance(random, 0.6) ? { [pageKeys]: between(random, 5, 40) } : {},
+    quorumReaders: false,
+    pubsub: false,
+  };
+}
+
 export const APPLICATION_SHAPES = {
   locking,
   transferring,
@@ -242,4 +276,5 @@ export const APPLICATION_SHAPES = {
   streaming,
   refilling,
   erasing,
+  collections,
 } as const;

@@ -19,6 +19,8 @@ export interface Application {
   readonly keys: readonly string[];
   /** A description of the first anomaly that its clients observed. */
   readonly violation: string | undefined;
+  /** Does what takes real time, before the virtual clock starts. */
+  load?(): Promise<unknown>;
   /** Checks its keys at the end of the run. @returns the violation */
   judge?(valueOf: (key: string) => unknown): string | undefined;
   /** A new client. Returns what it does in each round. */

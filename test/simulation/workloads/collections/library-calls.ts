@@ -1,0 +1,90 @@
+// Executes programs and queries on the real client library.
+import type { KvClient } from "../../../../shared/client/client.ts";
+import type { RecordOptions } from "../../../../shared/client/collections/types.ts";
+import { isRetryable, retryTransient } from "../../../../shared/client/requests/retry-transient.ts";
+import { KvError } from "../../../../shared/errors.ts";
+import type { Fields } from "../../../../shared/json.ts";
+import { toArray } from "../../../support/to-array.ts";
+import type { Call, Program, Query } from "./programs.ts";
+import { type Records, type Release, shown } from "./releases.ts";
+
+/** A count, or the items of each page. All pages but the last had a `next`. */
+export type Answer = number | readonly (readonly Fields[])[];
+export type Limits = Omit<RecordOptions, "tx">;
+
+/** Ends a list whose cursor does not advance. */
+const PAGES_MAX = 30;
+
+/** A transaction continues after a duplicate. @returns the result or the refusal of each call */
+export async function runProgram(kv: KvClient, records: Records, program: Program, limits: Limits): Promise<string[]> {
+  const { release, calls, runs } = program;
+  const run = (call: Call, options: RecordOptions): Promise<string> =>
+    execute(records, release, call, options).catch((error: unknown) => {
+      if (!isDuplicate(error)) throw error;
+      return `duplicate ${String(error.details["index"])}`;
+    });
+  if (runs === "without tx") return await Promise.all(calls.map((call) => run(call, limits)));
+  return await kv.transaction(async (tx) => {
+    if (runs === "concurrently") return await Promise.all(calls.map((call) => run(call, { tx })));
+    const results: string[] = [];
+    for (const call of calls) results.push(await run(call, { tx }));
+    return results;
+  }, limits);
+}
+
+async function execute(records: Records, release: Release, call: Call, options: RecordOptions): Promise<string> {
+  switch (call.kind) {
+    case "get":
+      return shown(release, await records.get(call.id, options));
+    case "find":
+      return shown(release, await records.find(call.index, call.where, options));
+    case "delete":
+      return `found: ${(await records.delete(call.id, options)).found}`;
+    case "insert":
+    case "put":
+      return shown(release, await records[call.kind]({ id: call.id, ...call.fields }, { ...options, ...call.expiry }));
+    case "update":
+    case "toggle": {
+      const patch = call.kind === "update" ? call.fields : ({ open }: Fields) => ({ ...call.fields, open: !open });
+      return shown(release, await records.update(call.id, patch, { ...options, ...call.expiry }));
+    }
+  }
+}
+
+export async function runQuery(records: Records, query: Query, limits: Limits): Promise<Answer> {
+  const { kind, index, where, bounds, reverse, limit } = query;
+  const options = { ...bounds, ...limits };
+  if (kind === "count") return await records.count(index, where, options);
+  if (kind === "iterate") return [await toArray(records.iterate(index, where, { ...options, reverse }))];
+  if (kind === "all")
+    return [(await toArray(records.all(limits))).toSorted((a, b) => (String(a["id"]) < String(b["id"]) ? -1 : 1))];
+  const pages: Fields[][] = [];
+  let after: string | undefined;
+  do {
+    const page = await records.list(index, where, { ...options, reverse, limit, after });
+    pages.push(page.items);
+    after = page.next;
+  } while (after !== undefined && pages.length < PAGES_MAX);
+  return pages;
+}
+
+export function isDuplicate(error: unknown): error is KvError {
+  return error instanceof KvError && error.code === "CONDITION_FAILED" && "index" in error.details;
+}
+
+/** Whether a fault, a deadline or contention explains the error, whatever the collection holds. */
+export function isMishap(error: unknown): boolean {
+  if (!(error instanceof KvError) || error.code === "NOT_READY") return false;
+  if (error.code === "CONDITION_FAILED") return !isDuplicate(error);
+  return error.code === "CANCELLED" || isRetryable(error);
+}
+
+export function insist<Result>(work: () => Promise<Result>): Promise<Result> {
+  return retryTransient(work, { pauseMs: 200, shouldRetry: isMishap });
+}
+
+/** For `catch`. */
+export function asResult(error: unknown): KvError {
+  if (error instanceof KvError) return error;
+  throw error;
+}
