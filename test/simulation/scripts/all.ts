@@ -3,6 +3,7 @@ import { ADDRESS_SCRIPTS } from "./addresses.ts";
 import { ALONE_SCRIPTS } from "./alone.ts";
 import { APPLICATION_SCRIPTS } from "./applications.ts";
 import { CLIENT_LIBRARY_SCRIPTS } from "./client-library.ts";
+import { COLLECTION_SCRIPTS } from "./collections.ts";
 import { STREAM_SCRIPTS } from "./streams.ts";
 import { COUNT_SCRIPTS } from "./counts.ts";
 import { DIRECT_READ_SCRIPTS } from "./direct-reads.ts";
@@ -46,4 +47,5 @@ export const SCRIPTS: Scripts = {
   ...WATCH_SCRIPTS,
   ...PUBSUB_SCRIPTS,
   ...APPLICATION_SCRIPTS,
+  ...COLLECTION_SCRIPTS,
 };
