@@ -41,7 +41,10 @@ export function checkCall(
   options: RecordWriteOptions & ListOptions & UpkeepOptions,
 ): void {
   if (options === NO_OPTIONS) return;
-  const given = fieldsOf(`the options of ${method}`, options, OPTIONS[method]);
+  const given: Fields = {
+    ...fieldsOf(`the options of ${method}`, options, OPTIONS[method]),
+    after: options.after ?? undefined,
+  };
   for (const [name, type] of Object.entries(TYPES))
     if (given[name] !== undefined && typeof given[name] !== type)
       throw badRequest(`${name} must be a ${type} or undefined, not ${kindOf(given[name])}`);

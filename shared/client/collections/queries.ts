@@ -75,7 +75,7 @@ export class Queries {
     const { client } = this.#store;
     const { limit = LIST_LIMIT_DEFAULT, reverse } = options;
     const view = new PlainView(client, options);
-    const group = await this.#group(view, query, false, options.after);
+    const group = await this.#group(view, query, false, options.after ?? undefined);
     const range = rangeOf(group, options);
     const scan = { ...range, ...limitsOf(options), reverse, values: true };
     // By id, because a record that moves can be met twice. One more shows that a next page exists.
@@ -162,7 +162,7 @@ function rangeOf({ index, prefix }: Group, options: ListOptions): Range {
   let to = boundOf(index, "to", options);
   // As in SQL, null is within no bounds.
   let from = boundOf(index, "from", options) ?? (to === undefined ? "" : encodeValue(false));
-  if (options.after !== undefined) {
+  if (typeof options.after === "string") {
     // A cursor only narrows the range, so a forged one cannot leave it.
     const { sortKey } = parseCursor(options.after);
     if (options.reverse) to = lower(sortKey, to);

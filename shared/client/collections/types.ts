@@ -132,7 +132,7 @@ export interface ListOptions<Bound = unknown> extends RangeOptions<Bound> {
    * The `next` of the previous page. For a loop, declare `let after: string | undefined;` without a
    * value, or the compiler finds the type of the page circular.
    */
-  readonly after?: string | undefined;
+  readonly after?: string | null | undefined;
 }
 
 /** `timeoutMs` applies to each request, and `signal` stops the whole call. */

@@ -40,7 +40,7 @@ test("a page has 20 records or up to 500, and gets past any number of stray entr
   const users = await prepared(NEW);
   const ids = names(502);
   await fill(users, ids);
-  const first = await users.list(...RANK);
+  const first = await users.list(...RANK, { after: null });
   expect(idsOf(first)).toEqual(names(20));
   expect(idsOf(await users.list(...RANK, { limit: 500 }))).toEqual(names(500));
   expect(idsOf({ items: await toArray(users.iterate(...RANK, { after: first.next })) })).toEqual(ids.slice(20));
