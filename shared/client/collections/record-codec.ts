@@ -42,8 +42,12 @@ function normalized(schema: StandardSchema, at: RecordKey, text: string): Fields
 export function encode(schema: StandardSchema, at: RecordKey, value: Fields): Encoded {
   const stored = throughJson(schema, at, throughJson(schema, at, value).record, OUTPUT_ADVICE);
   const again = JSON.stringify(stored.record);
-  if (again === stored.text || isDeepStrictEqual(jsonIn(again), jsonIn(stored.text))) return stored;
-  throw invalid(at, "would change at each read: let the schema's transforms keep their own output as it is");
+  if (again === stored.text) return stored;
+  const [written, read] = [fieldsIn(stored.text), fieldsIn(again)];
+  const changed = Object.keys({ ...written, ...read }).find((name) => !isDeepStrictEqual(written[name], read[name]));
+  if (changed === undefined) return stored;
+  const advice = "let its transforms and defaults keep the schema's own output as it is";
+  throw invalid(at, `would change at each read, in the field ${quotedKey(changed)}: ${advice}`);
 }
 
 /** @param otherwise The advice if the schema also refuses the value as it is. */

@@ -31,7 +31,7 @@ export async function writeRecord<After extends Value | undefined>(
       const [seen, [before]] = await Promise.all([store.definition.read(view), store.readRecords(view, [at])]);
       store.definition.checkWritable(seen);
       const replaced = { before, after: change(before, seen) };
-      if (replaced.after !== before) await replace(store, view, at, seen.definition.indexes, replaced);
+      if (replaced.after !== before) await replace(store, view, at, seen, replaced);
       return replaced;
     });
   } catch (error) {
@@ -43,11 +43,11 @@ async function replace(
   store: Store,
   view: TransactionView,
   at: RecordKey,
-  indexes: readonly StoredIndex[],
+  seen: Seen,
   { before, after }: Replaced,
 ): Promise<void> {
   const entriesIn = (value: Value | undefined): Map<string, StoredIndex> =>
-    value ? entriesOf(at, fieldsIn(value.text), indexes) : new Map();
+    value ? entriesOf(at, fieldsIn(value.text), seen.definition.indexes) : new Map();
   const [old, wanted] = [entriesIn(before), entriesIn(after)];
   store.checkSize(at, wanted);
   const keepsExpiry = before && after && isSameExpiry(before.expiry, after.expiry);
@@ -60,7 +60,7 @@ async function replace(
   const unsure = [...changing].filter(([key, { unique, ready }]) => unique || (!ready && !wanted.has(key)));
   const found = await Promise.all(unsure.map(([key, index]) => store.readEntry(view, at, key, index)));
   for (const { key, index, value, rival } of found) {
-    if (rival && !old.has(key)) throw duplicate(store, index.name);
+    if (rival && !old.has(key)) throw duplicate(store, index.name, seen.own.get(index.name) === index);
     // A duplicate from before the index keeps its entry. The build reports this record.
     if (rival || (!value && !wanted.has(key))) changing.delete(key);
   }
@@ -71,7 +71,8 @@ async function replace(
 }
 
 /** It names neither the value, which may be secret, nor the other record. */
-export function duplicate({ declaration }: Store, index: string): KvError {
+export function duplicate({ declaration }: Store, index: string, isDeclared = true): KvError {
   const text = `another record of ${quotedKey(declaration.name)} has the same ${index}, which is unique`;
-  return new KvError("CONDITION_FAILED", `${text}; nothing was changed`, { index });
+  const origin = isDeclared ? "" : " in another deploy: if that has ended, call prune()";
+  return new KvError("CONDITION_FAILED", `${text}${origin}; nothing was changed`, { index });
 }

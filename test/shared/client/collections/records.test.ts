@@ -107,7 +107,7 @@ test("an update stores a default if the patch names it, or if it differs at each
 test.each<[string, (user: Fields) => Fields | false]>([
   ["does not match the schema", () => false],
   ["needs a field id", ({ text }) => ({ text })],
-  ["would change at each read", (user) => ({ ...user, text: `${String(user["text"])}!` })],
+  ['would change at each read, in the field "text"', (user) => ({ ...user, text: `${String(user["text"])}!` })],
   ["z.coerce.date()", (user) => user["at"] instanceof Date && user],
   ["accept its own output", (user) => typeof user["text"] === "string" && { ...user, text: user["text"].split(",") }],
 ])("a record that would not read back is refused: %s", async (text, read) => {
@@ -188,4 +188,13 @@ test("an update stores the value that it names, even if the schema already reads
   const schema = schemaOf(({ id, city }) => ({ id, city: String(city).toLowerCase() }));
   await (await prepared({ schema })).update("a", { city: "rome" });
   expect((await kv.get("users::record:a"))?.json()).toEqual({ id: "a", city: "rome" });
+});
+
+test("a duplicate in the index of an earlier deploy advises prune", async () => {
+  await (await prepared({ unique: { slug: ["slug"] } })).insert({ project: "web", slug: "a" });
+  const wider = await prepared({ unique: { slug: ["project", "slug"] } });
+  await expect(wider.insert({ project: "app", slug: "a" })).rejects.toThrow("call prune()");
+  await wider.prune();
+  await wider.insert({ project: "app", slug: "a" });
+  await expect(wider.insert({ project: "app", slug: "a" })).rejects.toThrow("which is unique; nothing");
 });
