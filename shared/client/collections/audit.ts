@@ -1,7 +1,7 @@
 // Compares records with their index entries, for `check`, `repair` and builds (I3, I6).
 //
-// A concurrent write can mislead the reads, so a commit confirms each finding. A key without one
-// needs no commit, and locks nothing: later writes keep it right.
+// A concurrent write can mislead the reads, so they are validated for each finding. A key without
+// one needs no commit, and locks nothing: later writes keep it right.
 import { isDeepStrictEqual } from "node:util";
 import { KvError } from "../../errors.ts";
 import { fieldsIn } from "../../json.ts";
@@ -76,7 +76,7 @@ function confirmed(store: Store, mode: Mode, limits: CommitOptions, examine: Exa
     const findings = (await examine(view)).filter(isSuspect);
     suspects = findings;
     if (mode === "repair") for (const { mend } of findings) if (mend) view.set(...mend);
-    if (findings.length > 0) await tx.commit();
+    if (findings.length > 0) await (mode === "repair" ? tx.commit() : Transaction.readAgain(tx));
     return findings;
   });
 }

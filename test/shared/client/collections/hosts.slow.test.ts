@@ -61,7 +61,8 @@ test("a prefix may put the whole collection into one partition", async () => {
 });
 
 test("a read-only token reads, and may prepare what is ready", async () => {
-  await fill(await prepared(UNIQUE, await cluster.connect(await cluster.addApp("blog"))), "a");
+  const writer = await cluster.connect(await cluster.addApp("blog"));
+  await fill(await prepared(UNIQUE, writer), "a");
   const { token } = await cluster.call({ op: "addtoken", app: "blog", readOnly: true });
   await cluster.atEveryNode(token);
   const kv = await cluster.connect(token);
@@ -70,6 +71,8 @@ test("a read-only token reads, and may prepare what is ready", async () => {
   expect([await users.count(...RANK), await users.check()]).toEqual([1, []]);
   const calls = [fill(users, "b"), users.clear(), prepared(OLD, kv)];
   await Promise.all(calls.map((call) => expect(call).rejects.toMatchObject({ code: "FORBIDDEN" })));
+  await writer.delete("users::email.1:=a#");
+  expect(await users.check()).toMatchObject([{ kind: "missing", id: "a" }]);
 });
 
 test("a transaction of another store is refused", async () => {
