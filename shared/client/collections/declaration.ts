@@ -3,6 +3,7 @@ import { badRequest } from "../../errors.ts";
 import { type Fields, isObject } from "../../json.ts";
 import { COLLECTION_INDEXES_MAX, INDEX_FIELDS_MAX, INDEX_NAME_CHARS_MAX } from "../../limits.ts";
 import { quotedKey } from "../../text.ts";
+import { encodeText } from "../key-parts.ts";
 import { checkSchema, type StandardSchema } from "../schema.ts";
 import { checkName, fieldsOf, scalarOf } from "./arguments.ts";
 import type { DeclaredIndex, IndexedField } from "./format.ts";
@@ -18,6 +19,11 @@ export interface Declaration {
 /** @throws KvError BAD_REQUEST, TOO_LARGE */
 export function declarationOf(name: string, options: unknown): Declaration {
   checkName("a collection", name);
+  // An escaped name would be outside the prefixes of watches, restores and tokens.
+  if (encodeText(name) !== name)
+    throw badRequest(
+      `rename the collection ${quotedKey(name)}: use letters, digits and _-.@+, or kv.prefix for a namespace`,
+    );
   const given = fieldsOf("the options of collection", options, ["schema", "unique", "indexes", "version"]);
   const { schema, unique = {}, indexes: sorted = {}, version = 0 } = given;
   checkSchema(schema);

@@ -67,7 +67,7 @@ export interface EntryKey {
 
 /** The prefix of all keys of a collection. */
 export function rootOf(name: string): string {
-  return `${encodeText(name)}:`;
+  return `${name}:`;
 }
 
 export function scopeOf(root: string, tenant?: string): string {

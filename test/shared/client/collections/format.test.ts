@@ -56,8 +56,8 @@ test("an unpaired surrogate counts as U+FFFD, as in UTF-8", () => {
 });
 
 test("a record's key gives its tenant and its id back, and has no partition", () => {
-  const property = fc.property(short, fc.option(short, { nil: undefined }), short, (name, tenant, id) => {
-    const root = rootOf(name);
+  const property = fc.property(fc.option(short, { nil: undefined }), short, (tenant, id) => {
+    const root = rootOf("users");
     const at = recordKey(scopeOf(root, tenant), id);
     expect([parseKey(root, at.key), tenantOf(root, at.scope), at.key.includes("~")]).toEqual([at, tenant, false]);
   });

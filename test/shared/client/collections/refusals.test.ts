@@ -105,7 +105,7 @@ test("every method refuses an unknown option, and null for its options", async (
 
 test("the name of a collection or a tenant is text of up to 256 encoded bytes", async () => {
   const named = (name: string): Users => createCollection(kv, name, { schema: ANY, indexes: { all: {} } });
-  const longest = `${"語:".repeat(42)}😀`;
+  const longest = `${"語".repeat(84)}😀`;
   const users = named(longest);
   await users.prepare();
   await users.tenant(longest).insert({});
@@ -113,6 +113,7 @@ test("the name of a collection or a tenant is text of up to 256 encoded bytes", 
   for (const make of [named, (name: string) => users.tenant(name)]) {
     for (const name of ["", undefined, 7, "\ud800"]) expect(() => make(name as never)).toThrow(refusal("the name of"));
     expect(() => make(`${longest}x`)).toThrow(tooLarge("256 bytes"));
+    expect(() => make(":".repeat(86))).toThrow(tooLarge("256 bytes"));
   }
 });
 
@@ -195,3 +196,10 @@ test("records and their entries count towards the 128 keys of a transaction", as
   await insert(64);
   expect(await users.count("all", {})).toBe(64);
 });
+
+test.each(["app:notes", "my notes", "a/b", "a~"])(
+  "the name %s is refused, because a prefix would not match it",
+  (name) => {
+    expect(() => createCollection(kv, name, { schema: ANY })).toThrow("kv.prefix");
+  },
+);
