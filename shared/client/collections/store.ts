@@ -12,7 +12,7 @@ import type { Client } from "./client.ts";
 import type { Declaration } from "./declaration.ts";
 import { StoredDefinition } from "./definition.ts";
 import { DEFINITION_COPIES, entriesOf, type RecordKey, recordKey, rootOf, type StoredIndex } from "./format.ts";
-import { Turns } from "./turns.ts";
+import { inQueue } from "./turns.ts";
 import type { RecordOptions } from "./types.ts";
 import { PlainView, TransactionView, type Value, type View } from "./views.ts";
 
@@ -31,9 +31,6 @@ export class Store {
   readonly definition: StoredDefinition;
   readonly root: string;
   readonly #keyBytesMax: number;
-  readonly #writes = new Turns(CONCURRENT_WRITES_MAX);
-  /** The writes of one record take turns, because all but one would conflict. */
-  readonly #writesByKey = new Map<string, Turns>();
   #copy = Math.floor(Math.random() * DEFINITION_COPIES);
 
   constructor(client: Client, declaration: Declaration) {
@@ -59,7 +56,7 @@ export class Store {
   }
 
   /** Runs in the caller's transaction, or in a new one. */
-  async write<Result extends object>(
+  async write<Result>(
     { key }: RecordKey,
     options: RecordOptions,
     work: (view: TransactionView) => Promise<Result>,
@@ -71,13 +68,11 @@ export class Store {
     const patience = { deadlineAtMs, signal, outageMs: timeoutMs ?? this.internals.timeoutMs };
     const transact = (): Promise<Result> =>
       this.client.transaction((tx) => work(new TransactionView(tx, this.takeCopy())), limitsOf(options));
-    const ofKey = this.#writesByKey.get(key) ?? new Turns(1);
-    this.#writesByKey.set(key, ofKey);
-    try {
-      return await ofKey.run(patience, () => this.#writes.run(patience, transact));
-    } finally {
-      if (this.#writesByKey.get(key)?.isIdle) this.#writesByKey.delete(key);
-    }
+    const { finder, prefix } = this.internals;
+    // The writes of one record take turns, because all but one would conflict.
+    return await inQueue(finder, { name: prefix + key, runningMax: 1 }, patience, () =>
+      inQueue(finder, { name: prefix + this.root, runningMax: CONCURRENT_WRITES_MAX }, patience, transact),
+    );
   }
 
   #join<Result>(tx: Transaction, work: (view: TransactionView) => Promise<Result>): Promise<Result> {

@@ -13,6 +13,26 @@ export interface Patience extends Deadline {
   readonly outageMs: number;
 }
 
+/** By connection, because an application may call `prefix` and `collection` for each request. */
+const QUEUES = new WeakMap<object, Map<string, Turns>>();
+
+/** Runs a write in a named queue, which only exists while it has writes. */
+export async function inQueue<Result>(
+  connection: object,
+  { name, runningMax }: { readonly name: string; readonly runningMax: number },
+  patience: Patience,
+  write: () => Promise<Result>,
+): Promise<Result> {
+  const queues = QUEUES.get(connection) ?? new Map<string, Turns>();
+  const turns = queues.get(name) ?? new Turns(runningMax);
+  QUEUES.set(connection, queues.set(name, turns));
+  try {
+    return await turns.run(patience, write);
+  } finally {
+    if (queues.get(name)?.isIdle) queues.delete(name);
+  }
+}
+
 export class Turns {
   readonly #runningMax: number;
   readonly #waiting = new SetQueue<() => void>();
