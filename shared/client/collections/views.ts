@@ -1,6 +1,7 @@
 // The two ways in which a collection sees its keys: by plain reads, or within a transaction.
-import { badRequest } from "../../errors.ts";
+import { badRequest, KvError } from "../../errors.ts";
 import { isObject } from "../../json.ts";
+import { ATOMIC_KEYS_MAX } from "../../limits.ts";
 import { Atomic } from "../atomic.ts";
 import { mismatchOf } from "../connection/client-internals.ts";
 import type { Entry } from "../entry.ts";
@@ -96,6 +97,13 @@ export class TransactionView implements View {
 
   getMany(keys: readonly string[]): Promise<(Value | undefined)[]> {
     return Promise.all(keys.map((key) => this.get(key)));
+  }
+
+  /** The commit would refuse them too, but without a word of indexes. @throws KvError TOO_LARGE */
+  checkCapacity(keys: readonly string[]): void {
+    if (this.#written.size + keys.filter((key) => !this.#written.has(key)).length <= ATOMIC_KEYS_MAX) return;
+    const limit = `a transaction changes at most ${ATOMIC_KEYS_MAX} keys, and each record and index entry is one`;
+    throw new KvError("TOO_LARGE", `${limit}: to load many records, write them concurrently without tx`);
   }
 
   /** @param value Undefined deletes the key. */

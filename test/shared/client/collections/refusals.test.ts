@@ -192,7 +192,7 @@ test("records and their entries count towards the 128 keys of a transaction", as
   const users = await prepared({ indexes: { all: {} } });
   const insert = (count: number): Promise<unknown> =>
     kv.transaction((tx) => Promise.all(names(count).map((id) => users.insert({ id }, { tx }))));
-  await expect(insert(65)).rejects.toThrow("128");
+  for (const count of [65, 1_100]) await expect(insert(count)).rejects.toThrow(tooLarge("concurrently without tx"));
   await insert(64);
   expect(await users.count("all", {})).toBe(64);
 });
