@@ -1,8 +1,8 @@
 // Reads records through an index: by a unique value, or a range of a sorted one (I4, I5).
 //
-// Entries only point to records. A record is listed at the place that it has when it is read, so an
-// update of its sort field does not hide it. And a result only counts if the definition was the
-// same before and after its entries were read, because `prune` may have begun to delete them.
+// Entries only point to records. A record is listed at the place that it has when it is read, so a
+// move within the page does not hide it. And a result only counts if the definition was the same
+// before and after its entries were read, because `prune` may have begun to delete them.
 import { badRequest, KvError } from "../../errors.ts";
 import { fieldsIn } from "../../json.ts";
 import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../limits.ts";
