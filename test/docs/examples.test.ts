@@ -13,7 +13,7 @@ import path from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { connect, type KvClient } from "../../shared/client/client.ts";
 import { HAS_PACKAGES, PACKAGES } from "../clients/packages.ts";
-import { PATIENT } from "../support/patient.ts";
+import { madePatient, PATIENT } from "../support/patient.ts";
 import { freePort } from "../support/ports.ts";
 import type { CodeBlock } from "./markdown.ts";
 import { type Example, examplesOf, programOf, ROOT, Terminal } from "./terminal.ts";
@@ -221,7 +221,7 @@ async function runTypeScript(at: string, blocks: readonly CodeBlock[]): Promise<
 
 /** An example that does not connect for itself uses `kv`, as docs/client.md says. */
 function program(example: string): string {
-  if (/\bkv = /.test(example)) return example;
+  if (/\bkv = /.test(example)) return madePatient(example);
   const address = terminal.withOwnPorts("127.0.0.1:7401");
   const connected = `import { connect } from "holdfast";\nconst kv = await connect("${address}", ${JSON.stringify(PATIENT)});`;
   return `${connected}\n${example}\nawait kv.close();\n`;

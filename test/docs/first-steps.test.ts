@@ -10,13 +10,14 @@ import { ownVersion } from "../../shared/process/command-line.ts";
 import { HAS_PACKAGES, PACKAGES } from "../clients/packages.ts";
 import { longTest } from "../support/long.ts";
 import { examplesOf, programOf, ROOT, Terminal } from "./terminal.ts";
+import { madePatient } from "../support/patient.ts";
 
 const FIRST_LINES = examplesOf("README.md")[0]?.text ?? "";
 const APP = programOf("README.md").text;
 const PRINTED = "hello\ncoffee\n";
 
 function runApp(terminal: Terminal, program: string): Promise<string> {
-  fs.writeFileSync(path.join(terminal.folder, "app.mjs"), program);
+  fs.writeFileSync(path.join(terminal.folder, "app.mjs"), madePatient(program));
   return terminal.shell('"$NODE" app.mjs');
 }
 

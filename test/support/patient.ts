@@ -11,3 +11,11 @@ export const PATIENT_FLAGS = ["--election-timeout", String(ELECTION_TIMEOUT_MS)]
 
 /** Options for a cluster in which a process hangs, and has to be given up. */
 export const IMPATIENT = { electionTimeoutMs: ELECTION_TIMEOUT_MS_MIN } as const;
+
+/** A program of the README, with `PATIENT` in its call of `open` or `connect`. */
+export function madePatient(program: string): string {
+  const options = JSON.stringify(PATIENT);
+  return program
+    .replace('open("./data")', `open("./data", ${options})`)
+    .replace("await connect()", `await connect(${options})`);
+}
