@@ -105,6 +105,7 @@ class QueueHistory {
     for (let step = 0; step < 120; step++) {
       await durably(...this.#next());
       const where = `seed ${this.#seed}, step ${step}`;
+      this.#compareChanges(harness.engine, where);
       this.#compareLists(harness.engine, where);
       this.#compareScans(harness.engine, where);
       if (this.#pick(12) === 0) void harness.compact();
@@ -148,6 +149,17 @@ class QueueHistory {
 
   #isPurged({ value: text, version }: StoredRecord): boolean {
     return text === null && compare(version, this.#purged) <= 0;
+  }
+
+  /** Older registers may be listed, too. */
+  #compareChanges(engine: Engine, where: string): void {
+    const since: Version = [1, Math.max(0, this.#n - this.#pick(2) * this.#pick(400))];
+    const changed = [...this.#registers].filter(
+      ([, record]) => !this.#isPurged(record) && compare(record.version, since) >= 0,
+    );
+    const keys = new Set(changed.map(([key]) => key));
+    const found = scanAll(engine, { from: "", leavesOut: ZERO, since }, 100).filter((key) => keys.has(key));
+    expect(found, where).toEqual([...keys].sort(compareKeys));
   }
 
   /** A purge may not be done yet. */

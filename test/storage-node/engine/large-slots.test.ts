@@ -124,6 +124,22 @@ test("expired keys that were deleted since the last checkpoint are passed only o
   expect(reads.mock.calls.length).toBeLessThan(4 * KEYS);
 });
 
+test("a scan for changes since the last checkpoint skips the table, and hides nothing from later scans", async () => {
+  for (let n = 0; n < 400; n++) put(n, value(n + 1));
+  const memtable = registers.rotate();
+  for (const entry of memtable.order.of(SLOT)) registers.replaceInTable(SLOT, entry);
+  await table.commit({ changes: tableChanges(memtable) });
+  registers.dropImmutable();
+  for (let n = 0; n < 400; n += 2) registers.remove(SLOT, [keyOf(n)]);
+  put(400, value(401));
+  const keysSince = (seq: number): string[] =>
+    registers.scan(SLOT, { from: "", leavesOut: ZERO, since: [1, seq] }, 1_000).entries.map(({ key }) => key);
+  const reads = vi.spyOn(table, "page");
+  expect([keysSince(401), reads.mock.calls]).toEqual([[keyOf(400)], []]);
+  expect(keysSince(400)).toContain(keyOf(399));
+  expect(keysSince(1)).toHaveLength(201);
+});
+
 /** What a checkpoint writes. */
 function tableChanges(memtable: Memtable): TableChange[] {
   return memtable.order.of(SLOT).map((entry) => {
