@@ -3,6 +3,7 @@ import { readFileSync, statSync, truncateSync } from "node:fs";
 import { totalmem } from "node:os";
 import { join } from "node:path";
 import { setImmediate as nextIteration } from "node:timers/promises";
+import fc from "fast-check";
 import { expect, test } from "vitest";
 import { RecordWriter, valueSize, writeBody } from "../../../../storage-node/engine/codec.ts";
 import { ENGINE_LIMITS } from "../../../../storage-node/engine/engine.ts";
@@ -10,6 +11,7 @@ import { Table, type TableChange } from "../../../../storage-node/engine/table/t
 import { writeTableKey, writeTableValue, NEVER } from "../../../../storage-node/engine/table/format.ts";
 import { value } from "../../../contract/engine.ts";
 import { openTable, removeDirectory, temporaryDirectory } from "../../../support/engine/harness.ts";
+import { LONG } from "../../../support/long.ts";
 
 test("deleting most of the small values frees pages, and the file keeps its size", async () => {
   const directory = await temporaryDirectory();
@@ -29,6 +31,31 @@ test("deleting most of the small values frees pages, and the file keeps its size
   expect(table.sizes().size).toBe(statSync(join(directory, "data.mdb")).size);
   await table.close();
   await removeDirectory(directory);
+});
+
+test("no commit fails or loses a page while small ones use up what a large one has freed", async () => {
+  const text = "v".repeat(3_000); // takes one page
+  const run = async (freed: number, stride: number, written: number): Promise<void> => {
+    const directory = await temporaryDirectory();
+    const table = await openTable(directory);
+    const rewrite = async (length: number, step: number): Promise<void> => {
+      const changes = Array.from({ length }, (_, index) => change(index * step, text));
+      expect(await table.commit({ changes })).toBe(true);
+      const { free, pageSize } = table.sizes();
+      expect(table.freeRuns().reduce((sum, pages) => sum + pages)).toBe(free / pageSize);
+    };
+    try {
+      await rewrite(freed * stride, 1);
+      await rewrite(freed, stride);
+      for (let used = 0; used < freed; used += written) await rewrite(written, stride);
+    } finally {
+      await table.close();
+      await removeDirectory(directory);
+    }
+  };
+  const sizes = [fc.integer({ min: 150, max: 300 }), fc.constantFrom(2, 3), fc.integer({ min: 3, max: 10 })] as const;
+  const property = fc.asyncProperty(...sizes, run);
+  await fc.assert(property, { numRuns: LONG ? 30 : 2, examples: [[292, 3, 4]], endOnFailure: true });
 });
 
 test("a walk reads values of any size in place, and a bound may be longer than any key", async () => {
