@@ -140,16 +140,16 @@ function showTotal() {
   setText("search-total", isPart && prefix === viewer.prefix ? part : whole);
 }
 
-export function markedKey() {
+export function highlightedKey() {
   return chosen;
 }
 
-export function mark(key) {
+export function highlight(key) {
   chosen = key;
-  for (const button of place.querySelectorAll("[data-key]")) markButton(button);
+  for (const button of place.querySelectorAll("[data-key]")) highlightButton(button);
 }
 
-function markButton(button) {
+function highlightButton(button) {
   if (button.dataset.key === chosen) button.setAttribute("aria-current", "true");
   else button.removeAttribute("aria-current");
 }
@@ -349,7 +349,7 @@ function keyItem(key, begin) {
   const text = keyText(key.slice(begin.length) || key);
   const button = el("button.key.mono", { title: key, onclick: () => onOpen(key) }, text);
   button.dataset.key = key;
-  markButton(button);
+  highlightButton(button);
   return el("li", button);
 }
 
@@ -369,6 +369,6 @@ function streamItem(partition, group, begin) {
     el("span.badge.stream", "stream"),
     size,
   );
-  markButton(button);
+  highlightButton(button);
   return el("li", button);
 }

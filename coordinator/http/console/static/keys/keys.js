@@ -5,7 +5,7 @@ import { call, getByPath, run, wordsOf } from "../api.js";
 import { byId, bytes, duration, el, keyText, table } from "../format.js";
 import { jsonOf } from "./json.js";
 import { withLineEnds } from "./line-ends.js";
-import { keep, mark, markedKey, startList } from "./key-list.js";
+import { highlight, highlightedKey, keep, startList } from "./key-list.js";
 import { streamOf } from "./stream-keys.js";
 import { StreamView } from "./stream-view.js";
 import { confirm } from "../cluster/manage.js";
@@ -48,7 +48,7 @@ function choose(key) {
 
 /** @param key Is opened instead, if the partition turns out to be no stream. */
 function chooseStream(partition, key = `${partition}head`) {
-  mark(partition);
+  highlight(partition);
   stream = new StreamView(partition, () => void open(key));
   detail.replaceChildren(stream.element);
   void stream.refresh();
@@ -65,7 +65,7 @@ export function showKey(key) {
 }
 
 function close() {
-  mark(undefined);
+  highlight(undefined);
   detail.replaceChildren(el("p.muted.no-choice", "Choose a key to see its value and its version."));
 }
 
@@ -82,9 +82,9 @@ function isNewer(version, shown = "0.0") {
 /** Shows another client's change, unless this page has unsaved edits. */
 async function changedElsewhere({ key, version }) {
   if (stream && streamOf(key) === stream.partition) void stream.refresh();
-  if (key !== markedKey()) return;
+  if (key !== highlightedKey()) return;
   await new Promise((resolve) => setTimeout(resolve, OWN_WRITE_MS));
-  if (key !== markedKey() || !isNewer(version, shownVersion)) return;
+  if (key !== highlightedKey() || !isNewer(version, shownVersion)) return;
   if (!isEdited()) return void open(key);
   const status = detail.querySelector("[role=status]");
   if (status) status.textContent = `Changed meanwhile (version ${version}): read again before you save.`;
@@ -93,8 +93,8 @@ async function changedElsewhere({ key, version }) {
 async function open(key, message) {
   const own = ++opened;
   // A later call shows the key itself. A second form would replace the one being edited.
-  const isCurrent = () => own === opened && markedKey() === key;
-  mark(key);
+  const isCurrent = () => own === opened && highlightedKey() === key;
+  highlight(key);
   // Remove the old form now, or it could be replaced while the user types.
   detail.replaceChildren(el("h3.mono.key-name", keyText(key)), el("p.muted.small", { role: "status" }, "Reading…"));
   const hasReplicas = isOperator && !document.body.classList.contains("store");
@@ -214,7 +214,7 @@ function replicasOf({ slot, replicas }) {
 
 /** Shows the form for a new key. */
 function edit() {
-  mark(undefined);
+  highlight(undefined);
   const key = el("input.mono", {
     id: "new-key-name",
     required: true,
@@ -241,7 +241,7 @@ function edit() {
   form.addEventListener("submit", (event) => {
     event.preventDefault();
     const name = key.value;
-    mark(name);
+    highlight(name);
     const ttlMs = LIFETIMES.find(([choice]) => choice === expiry.value)?.[1] ?? undefined;
     void changed({ op: "put", key: name, value: text.value, ttlMs, ifAbsent: true }, result);
   });
