@@ -51,5 +51,6 @@ test("a client that gets too few answers is found", () => {
   const failed = { ...operation, client: 2, outcome: "failed" } as const;
   const refused = { ...failed, client: 3, conditionMet: false } as const;
   expect(starvedIn([served, refused], 0.8)).toBeUndefined();
+  expect(starvedIn([served, refused, { ...failed, isImplied: true }], 0.8)).toBeUndefined();
   expect(starvedIn([served, refused, failed], 0.8)).toContain("client 2 was served 0 of 1 times");
 });

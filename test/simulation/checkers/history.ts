@@ -46,6 +46,8 @@ export interface Operation {
   readonly expectedValue?: string;
   /** How long the value lives after it was written, in the unit of the times. */
   readonly lifetime?: number;
+  /** A get that nobody has called: it stands for the value that a write returns. */
+  readonly isImplied?: boolean;
   readonly invoked: number;
   /** Null: there was no answer, or the outcome is unknown. */
   readonly completed: number | null;

@@ -8,7 +8,8 @@ import type { Operation } from "./history.ts";
  */
 export function starvedIn(operations: readonly Operation[], servedMin: number): string | undefined {
   const tallies = new Map<number, { asked: number; served: number }>();
-  for (const { client, outcome, conditionMet } of operations) {
+  for (const { client, outcome, conditionMet, isImplied } of operations) {
+    if (isImplied) continue;
     const tally = tallies.get(client) ?? { asked: 0, served: 0 };
     tallies.set(client, tally);
     tally.asked++;

@@ -95,7 +95,7 @@ export class Clients {
     const handle = this.history.invoke({ client, ...invocationOf(message, this.#plan) });
     // The value that a write replaces counts as a read of its own, during the write.
     const reads = (message.op === "put" || message.op === "delete") && message.previous === true;
-    const read = reads ? this.history.invoke({ client, op: "get", key: message.key }) : undefined;
+    const read = reads ? this.history.invoke({ client, op: "get", key: message.key, isImplied: true }) : undefined;
     return {
       ok: (answer) => {
         read?.ok({ result: { value: answer["previous"] === null ? null : text(answer["previous"]) } });
