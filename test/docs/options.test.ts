@@ -9,7 +9,7 @@ const read = (file: string): string => fs.readFileSync(new URL(`../../${file}`, 
 /** These options have one table, which the tables of the methods do not repeat. */
 const COMMON = "OperationOptions";
 const TABLES = [
-  { page: "docs/client.md", of: "every operation", type: COMMON },
+  { page: "docs/client.md", of: "most operations", type: COMMON },
   { page: "docs/client.md", of: "`connect`", type: "ConnectOptions" },
   { page: "docs/client.md", of: "`put`", type: "PutOptions" },
   { page: "docs/client.md", of: "`delete`", type: "DeleteOptions" },
