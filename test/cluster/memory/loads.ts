@@ -3,6 +3,7 @@ import type { Socket } from "node:net";
 import { expect } from "vitest";
 import { ATOMIC_BYTES_MAX } from "../../../shared/limits.ts";
 import { request } from "../../coordinator/redis/talk.ts";
+import { reset } from "../../support/reset.ts";
 import { ask, type Port, readUntil, send, type Site } from "./site.ts";
 
 export interface Load {
@@ -65,7 +66,7 @@ async function flood(site: Site, port: Port, count: number, pings: number): Prom
     let left = FLOOD_ANSWERS;
     for (const socket of sockets) void ask(socket, bytes).then(() => --left === 0 && resolve());
   });
-  for (const socket of sockets) socket.resetAndDestroy();
+  for (const socket of sockets) reset(socket);
 }
 
 function post({ head }: Site, path: string, json: object): string {

@@ -6,6 +6,7 @@
 import type { AddressInfo, Server, Socket } from "node:net";
 import { createServer } from "node:net";
 import { REVISION } from "../../../shared/protocol/version.ts";
+import { reset } from "../../support/reset.ts";
 
 export type Message = Record<string, unknown> & { readonly id: number; readonly op: string };
 /**
@@ -69,7 +70,7 @@ export class FakeServer {
   }
 
   cutAll(): void {
-    for (const socket of this.#sockets) socket.resetAndDestroy();
+    for (const socket of this.#sockets) reset(socket);
   }
 
   async stop(): Promise<void> {
@@ -103,7 +104,7 @@ export class FakeServer {
         answer: (fields) => send({ id: message.id, status: "ok", ...fields }),
         refuse: (code, fields = {}) =>
           send({ id: message.id, status: "error", code, message: `refused: ${code}`, ...fields }),
-        cut: () => socket.resetAndDestroy(),
+        cut: () => reset(socket),
       };
       this.asked.push(asked);
       this.script(asked);
