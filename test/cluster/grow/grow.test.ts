@@ -46,6 +46,11 @@ async function contents(kv: KvClient): Promise<string[]> {
   return all.sort();
 }
 
+async function contentsOfStore(directory: string): Promise<string[]> {
+  await using kv = await open(inFolder(directory), PATIENT);
+  return await contents(kv);
+}
+
 async function contentsOfCluster(): Promise<string[]> {
   await using kv = await connect(addressesOfUp(), PATIENT);
   return await contents(kv);
@@ -126,7 +131,7 @@ longTest("a cluster shrinks to a store again, which can grow again", async () =>
   expect(await runtime(grow)).toMatchObject({ err: expect.stringMatching(leftovers), status: 1 });
   await expect(open(inFolder("data"))).rejects.toThrow(leftovers);
   for (const id of ["B", "C"]) fs.rmSync(inFolder(`data/up/${id}`), { recursive: true });
-  expect(await fill("data", 0)).toEqual(written);
+  expect(await contentsOfStore("data")).toEqual(written);
   expect((await runtime(grow)).status).toBe(0);
   await expectCopies(3);
   expect(await contentsOfCluster()).toEqual(written);
