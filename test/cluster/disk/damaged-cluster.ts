@@ -6,6 +6,7 @@ import { expect } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
 import { SLOTS } from "../../../shared/limits.ts";
 import { compactDirectory, verifyDirectory } from "../../../storage-node/engine/directory/offline.ts";
+import { isPreparing } from "../../../storage-node/engine/wal/segments.ts";
 import { filesBelow, oneOf, overwriteAt } from "../../support/engine/any-file.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { until } from "../../support/polling.ts";
@@ -94,7 +95,10 @@ export class DamagedCluster {
   /** Flips a bit of a value, wherever the node has stored it. */
   flipValue(id: string, value: string, random: () => number): void {
     const [offset, mask] = [Math.floor(random() * value.length), 1 << Math.floor(random() * 8)];
-    const files = this.filesOf(id).filter((file) => !file.endsWith(".sock") && fs.readFileSync(file).includes(value));
+    // Temporary files have no values, and the node may rename them at any moment.
+    const files = this.filesOf(id)
+      .filter((file) => !/\.(?:sock|tmp)$/.test(file) && !isPreparing(path.basename(file)))
+      .filter((file) => fs.readFileSync(file).includes(value));
     expect(files, `the files of ${id} with ${value}`).not.toEqual([]);
     for (const file of files) {
       const bytes = fs.readFileSync(file);
