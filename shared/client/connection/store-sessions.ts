@@ -52,7 +52,8 @@ export function openStoreSession(address: string, to: "leader" | "node", options
  */
 export async function openWithNotice(address: string, options: SessionOptions, finder: LeaderFinder): Promise<Session> {
   const notice = await dial(address, "notice", options);
-  const session = await openStoreSession(address, "leader", options).catch((error: unknown) => {
+  const reliable = { ...options, isReliable: true };
+  const session = await openStoreSession(address, "leader", reliable).catch((error: unknown) => {
     notice.destroy();
     throw error;
   });

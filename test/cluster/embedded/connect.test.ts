@@ -8,7 +8,7 @@ import { open } from "../../../coordinator/embedded/embedded.ts";
 import driver from "../../../shared/client/adapters/unstorage.ts";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { openAnySession } from "../../../shared/client/connection/store-sessions.ts";
-import { nextIteration } from "../../../shared/process/timers.ts";
+import { nextIteration, sleep } from "../../../shared/process/timers.ts";
 import { textOf } from "../../coordinator/embedded/folders.ts";
 import { LONG } from "../../support/long.ts";
 import { PATIENT } from "../../support/patient.ts";
@@ -24,6 +24,8 @@ const SHARED = { ...PATIENT, shared: true };
 const SHORT = { timeoutMs: 100 };
 /** A holder waits for a second, and then takes a client for blocked. */
 const BLOCKED_MS = 900;
+/** A client gives up a TCP connection whose ping has no answer for 4 s. */
+const PING_OVERDUE_MS = 4_000;
 const TOKEN = "0123456789abcdef0123";
 const HOLD = 'await open({ shared: true }); setInterval(() => {}, 1_000); console.log("ready");';
 
@@ -133,6 +135,26 @@ test("a write at any moment of a handover has a known outcome", async () => {
     if (!hasStalled) expect([failures, await textOf(holder, key)]).toEqual([[], String(2 * clients.length)]);
   }
   await Promise.all([...clients, holder].map((kv) => kv.close()));
+});
+
+test.each([
+  ["connect", () => connect("./data", PATIENT)],
+  ["open", () => open("data", SHARED)],
+])("with %s, other calls that time out at a blocked holder leave no write unknown", async (_name, reach) => {
+  const holder = startApplication(HOLD);
+  await holder.ready;
+  await using kv = await reach();
+  await using other = await reach();
+  await other.put("taken", "first");
+  holder.child.kill("SIGSTOP");
+  // A retry could not tell whether `other` has overwritten its first attempt.
+  const outcomes = Promise.allSettled([kv.put("taken", "second", { ifAbsent: true }), kv.increment("count")]);
+  await expectNoLeader(() => kv.put("short", "", SHORT), "nothing was sent");
+  await sleep(PING_OVERDUE_MS);
+  const later = kv.increment("count");
+  holder.child.kill("SIGCONT");
+  expect(await outcomes).toMatchObject([{ reason: { code: "CONDITION_FAILED" } }, { value: { value: 1 } }]);
+  expect(await later).toMatchObject({ value: 2 });
 });
 
 test("a client and its watch outlive a killed holder, and the growth into a cluster", async () => {
