@@ -132,6 +132,20 @@ test("while the holder is suspended, open and operations name its pid, and then 
   );
 });
 
+test("the ping before a write does not keep its process alive while the holder is suspended", async () => {
+  const holder = await idleProcess();
+  // A write pings after a second of silence. The last timer fires only if a longer one is pending.
+  const guest = await idleProcess(
+    `${OPEN} process.once("SIGTERM", async () => {
+       await new Promise((resolve) => setTimeout(resolve, 1_100));
+       await Promise.allSettled([kv.get("a", { timeoutMs: 100 }), kv.put("b", "1", { timeoutMs: 100 })]);
+       setTimeout(() => process.exit(1), 30_000).unref();
+     });`,
+  );
+  holder.child.kill("SIGSTOP");
+  expect(await killProcess(guest, "SIGTERM")).toMatchObject({ code: 0, stderr: "" });
+});
+
 test.each([
   [true, false],
   [false, true],
