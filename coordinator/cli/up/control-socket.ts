@@ -38,6 +38,8 @@ export interface RunningCluster {
   /** Known when the cluster stops: nodes that the user has started by hand. They keep running. */
   readonly others?: readonly RunningNode[];
   readonly redis?: number | undefined;
+  /** The options in force, such as `--read-cache 64`. Missing before 0.7.0. */
+  readonly tuning?: readonly string[];
   /** The answer to `restart`: lines for the user. Or the answer to `add`: the id. */
   readonly restarted?: readonly string[];
   /** While it is starting: how far an embedded store has grown. */

@@ -197,10 +197,11 @@ export class LocalCluster {
     return this.#controlSocket !== undefined;
   }
 
-  /** Publishes the current addresses on the control socket. */
+  /** Publishes the current addresses and options on the control socket. */
   #publish(changes: Partial<RunningCluster> = {}): void {
     const address = (this.#isReady && this.#coordinator?.server.localAddress) || "";
-    this.#controlSocket?.publish({ address, nodes: this.#nodes.running, ...changes });
+    const tuning = this.#flags.tuning.map(({ text }) => text);
+    this.#controlSocket?.publish({ address, nodes: this.#nodes.running, tuning, ...changes });
   }
 
   #report(text: string): void {

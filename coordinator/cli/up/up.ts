@@ -61,7 +61,7 @@ export async function up(given: Flags, [directory]: readonly string[]): Promise<
   for (const line of running.restarted ?? []) process.stderr.write(`${line}\n`);
   checkRedis(flags, running);
   checkGrowth(flags, running);
-  process.stderr.write(asTyped(notYetText(flags, running)));
+  process.stderr.write(shownOn(process.stderr, notYetText(flags, running)));
   return given.detach ? printRunning(flags, running, "Already running") : await attach(flags, running);
 }
 
@@ -154,11 +154,12 @@ function checkGrowth({ nodes = 0 }: Flags, running: RunningCluster): void {
 }
 
 /** A running cluster keeps some of the options that it began with. */
-function notYetText({ nodes, nodePort, database0For }: Flags, running: RunningCluster): string {
+function notYetText({ nodes, nodePort, database0For, tuning }: Flags, running: RunningCluster): string {
   const ignored = [
     ...(nodes === undefined || nodes === running.nodes.length ? [] : [`--nodes ${nodes}`]),
     ...(nodePort === undefined || nodePort === firstPort() ? [] : [`--node-port ${nodePort}`]),
     ...(database0For === undefined ? [] : [`--database-0-for ${database0For.join(",")}`]),
+    ...tuning.filter(({ text, isGiven }) => isGiven && !running.tuning?.includes(text)).map(({ text }) => text),
   ];
   if (ignored.length === 0) return "";
   return `A cluster runs here already, with the options of its start. To use ${ignored.join(" and ")}, first ./runtime down.\n`;

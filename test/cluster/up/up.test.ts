@@ -5,6 +5,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
 import { openSession } from "../../../shared/client/connection/session.ts";
+import { VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
 import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
 import { ask } from "../../coordinator/redis/talk.ts";
 import { LONG, longTest } from "../../support/long.ts";
@@ -49,6 +50,12 @@ test("`up --detach` leaves a cluster behind that commands find, a second `up` jo
   const again = await runtime(["up", "--detach", "--nodes", "5"]);
   expect(again.out).toMatch(/^Already running: /);
   expect(again.err).toContain("To use --nodes 5, first ./runtime down.");
+  // The second is the default, but not what this cluster has.
+  const tuning = ["--max-value 99", "--election-timeout 1000", "--replace-after 7", "--read-cache 0"];
+  const tuned = await runtime(["up", "--detach", ...tuning.join(" ").split(" ")]);
+  expect(tuned.err).toContain(`To use ${tuning.join(" and ")}, first ./runtime down.`);
+  const same = await runtime([...UP, "--detach", "--max-value", String(VALUE_BYTES_MAX_DEFAULT)]);
+  expect(same).toMatchObject({ err: "", status: 0 });
   expect(await runtime(["up"], { input: "get apple\n" })).toMatchObject({ out: "apple -> 123\n", status: 0 });
   if (process.platform === "linux") {
     const atTerminal = ["-qec", `"${process.execPath}" "${RUNTIME}" --no-http --port ${await freePort()}`, "/dev/null"];
