@@ -104,10 +104,12 @@ async function test(suite, given) {
 /** Runs all of them, even if one fails. @returns {Promise<string[]>} the failed ones */
 async function staticChecks() {
   const failed = [];
-  if (!(await runTool("oxlint", "oxlint", ["--type-aware"]))) failed.push("lint");
+  // The compiler and the linter are Go programs that keep most of what they allocate.
+  const env = { GOGC: "400", ...process.env };
+  if (!(await runTool("oxlint", "oxlint", ["--type-aware"], env))) failed.push("lint");
   if (!(await runTool("oxfmt", "oxfmt", ["--check"]))) failed.push("format");
-  if (!(await runTool("typescript", "tsc", ["--noEmit", "-p", "tsconfig.json"]))) failed.push("types");
-  if (!(await runTool("typescript", "tsc", ["-p", "coordinator/http/console/jsconfig.json"])))
+  if (!(await runTool("typescript", "tsc", ["--noEmit", "-p", "tsconfig.json"], env))) failed.push("types");
+  if (!(await runTool("typescript", "tsc", ["-p", "coordinator/http/console/jsconfig.json"], env)))
     failed.push("console types");
   return failed;
 }
