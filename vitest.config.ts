@@ -19,6 +19,16 @@ const SETUP = "test/support/runner/setup.ts";
 const cores = os.availableParallelism();
 /** More workers would only wait for a few long files. */
 const WORKERS_MAX = 8;
+/**
+ * Many short tests in one process keep V8 collecting and recompiling. These flags make both
+ * cheaper. The other projects, and all real servers, run with the flags that users have.
+ */
+const SHORT_TEST_FLAGS = [
+  "--min-semi-space-size=64",
+  "--max-semi-space-size=64",
+  "--no-flush-bytecode",
+  "--no-turbo-inlining",
+];
 
 /** With `extends`, vitest would run this file, and read all tests, again for each project. */
 function project(name: string, include: string[], options: ViteUserConfig["test"]): TestProjectInlineConfiguration {
@@ -52,7 +62,10 @@ function projects(mode: string): TestProjectInlineConfiguration[] {
   const files = readTests(import.meta.dirname);
   const { inProcess, smoke, slow, withProcesses } = suitesOf(mode === "varying" ? varyingInLongRuns(files) : files);
   return [
-    project("quick-in-process", inProcess, { setupFiles: [SETUP, "test/support/runner/no-processes.ts"] }),
+    project("quick-in-process", inProcess, {
+      setupFiles: [SETUP, "test/support/runner/no-processes.ts"],
+      execArgv: SHORT_TEST_FLAGS,
+    }),
     project("quick-smoke", smoke, { env: { PATH: "" } }),
     project("slow", slow, {}),
     project("with-processes", withProcesses, {}),
