@@ -1,4 +1,5 @@
 // GenerationalMap behaves like a Map, even after many insertions and deletions.
+import assert from "node:assert/strict";
 import { expect, test } from "vitest";
 import { GenerationalMap } from "../../shared/generational-map.ts";
 import { seededRandom } from "../support/random.ts";
@@ -14,10 +15,10 @@ test("after random insertions and deletions it has the same entries as a Map", (
     if (random() < 0.55) {
       model.set(key, step);
       map.set(key, step);
-    } else expect(map.delete(key)).toBe(model.delete(key));
-    expect(map.get(key)).toBe(model.get(key));
-    expect(map.has(key)).toBe(model.has(key));
-    expect(map.size).toBe(model.size);
+    } else assert.equal(map.delete(key), model.delete(key));
+    assert.equal(map.get(key), model.get(key));
+    assert.equal(map.has(key), model.has(key));
+    assert.equal(map.size, model.size);
     if (step % 5_000 === 0) expect([...map.values()].sort(byNumber)).toEqual([...model.values()].sort(byNumber));
   }
 });

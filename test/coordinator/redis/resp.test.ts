@@ -1,3 +1,4 @@
+import assert from "node:assert/strict";
 import { describe, expect, test } from "vitest";
 import {
   binaryOf,
@@ -105,7 +106,7 @@ describe("malformed input ends the connection, with the error text of Redis", ()
     const alphabet = ["*", "$", "\r\n", "\r\n", "\n", "-", "0", "1", "2", '"', "'", "\\", "x", " ", "\0", "\xff"];
     for (let round = 0; round < 20_000; round++) {
       const pieces = Array.from({ length: 12 }, () => alphabet[Math.floor(random() * alphabet.length)] ?? "");
-      for (const found of read(pieces)) expect(found.length).toBeGreaterThan(0);
+      for (const found of read(pieces)) assert.ok(found.length > 0);
     }
   });
 });

@@ -1,4 +1,5 @@
 // N4: the writes that are not durable yet can be found by key.
+import assert from "node:assert/strict";
 import { expect, test } from "vitest";
 import { PendingWrites, type PendingWrite, pendingBytesOf } from "../../../storage-node/core/pending-writes.ts";
 import { collected } from "../../support/collect-garbage.ts";
@@ -64,7 +65,7 @@ test("after random steps, a key gives the same write as a search through the who
       pending.becameDurable(durable);
     }
     const expected = log.slice(durable).findLast((one) => one.key === key);
-    expect(pending.find(key), `seed ${seed}, step ${step}`).toBe(expected);
-    expect(pending.count).toBe(log.length - durable);
+    assert.equal(pending.find(key), expected, `seed ${seed}, step ${step}`);
+    assert.equal(pending.count, log.length - durable);
   }
 });

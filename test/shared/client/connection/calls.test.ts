@@ -1,4 +1,5 @@
 // InFlightCalls behaves like a Map, even if some calls are answered very late.
+import assert from "node:assert/strict";
 import { expect, test } from "vitest";
 import { InFlightCalls } from "../../../../shared/client/connection/calls.ts";
 import { seededRandom } from "../../../support/random.ts";
@@ -17,18 +18,18 @@ test("after random calls, answered soon or late, it has the same entries as a Ma
     calls.add(call);
     const settled = id - Math.floor(random() ** 8 * 12_000);
     const one = model.get(settled);
-    expect(calls.get(settled)).toBe(one);
+    assert.equal(calls.get(settled), one);
     if (one !== undefined) {
       model.delete(settled);
       calls.remove(one);
       if (id % 10 === 0) calls.remove(one);
-      expect(calls.get(settled)).toBeUndefined();
+      assert.equal(calls.get(settled), undefined);
     }
-    expect(calls.size).toBe(model.size);
+    assert.equal(calls.size, model.size);
     if (id % 7_000 === 0) expect(calls.all()).toEqual([...model.values()]);
   }
   expect(model.size, "some are very late").toBeGreaterThan(1_000);
-  for (const [id, call] of model) expect(calls.get(id)).toBe(call);
+  for (const [id, call] of model) assert.equal(calls.get(id), call);
 });
 
 test("an unknown id gives undefined", () => {

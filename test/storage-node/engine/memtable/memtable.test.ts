@@ -1,4 +1,5 @@
 // Compares a memtable with a simple model after random steps.
+import assert from "node:assert/strict";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { compareKeys, type StoredRecord } from "../../../../shared/model/record.ts";
@@ -167,8 +168,8 @@ test("a growing memtable finds every key, and overwriting them needs no more mem
   const count = 20_000;
   for (let n = 0; n < count; n++) memtable.put(memtable.findOrAdd(n % 4_096, `key:${n}`), body);
   const { bytes } = memtable;
-  for (let n = 0; n < count; n++) expect(memtable.key(memtable.find(n % 4_096, `key:${n}`))).toBe(`key:${n}`);
-  for (let n = 0; n < count; n++) expect(memtable.find((n + 1) % 4_096, `key:${n}`)).toBe(NONE);
+  for (let n = 0; n < count; n++) assert.equal(memtable.key(memtable.find(n % 4_096, `key:${n}`)), `key:${n}`);
+  for (let n = 0; n < count; n++) assert.equal(memtable.find((n + 1) % 4_096, `key:${n}`), NONE);
   expect(bytes).toBeGreaterThan(count * 230);
   for (let n = 0; n < count; n++) memtable.put(memtable.findOrAdd(n % 4_096, `key:${n}`), body);
   expect(memtable.bytes).toBe(bytes);
