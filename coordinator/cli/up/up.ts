@@ -162,7 +162,9 @@ function notYetText({ nodes, nodePort, database0For, tuning }: Flags, running: R
     ...tuning.filter(({ text, isGiven }) => isGiven && !running.tuning?.includes(text)).map(({ text }) => text),
   ];
   if (ignored.length === 0) return "";
-  return `A cluster runs here already, with the options of its start. To use ${ignored.join(" and ")}, first ./runtime down.\n`;
+  const advice = `A cluster runs here already, with the options of its start. To use ${ignored.join(" ")}, first ./runtime down.\n`;
+  if (running.tuning === undefined) return advice;
+  return `${advice}The next start does not remember these values:\n  ${running.tuning.join("\n  ")}\n`;
 }
 
 async function attach(flags: Flags, running: RunningCluster): Promise<number> {

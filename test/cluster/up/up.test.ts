@@ -51,9 +51,10 @@ test("`up --detach` leaves a cluster behind that commands find, a second `up` jo
   expect(again.out).toMatch(/^Already running: /);
   expect(again.err).toContain("To use --nodes 5, first ./runtime down.");
   // The second is the default, but not what this cluster has.
-  const tuning = ["--max-value 99", "--election-timeout 1000", "--replace-after 7", "--read-cache 0"];
-  const tuned = await runtime(["up", "--detach", ...tuning.join(" ").split(" ")]);
-  expect(tuned.err).toContain(`To use ${tuning.join(" and ")}, first ./runtime down.`);
+  const tuning = "--max-value 99 --election-timeout 1000 --replace-after 7 --read-cache 0";
+  const tuned = await runtime(["up", "--detach", ...tuning.split(" ")]);
+  expect(tuned.err).toContain(`To use ${tuning}, first ./runtime down.`);
+  expect(tuned.err).toMatch(/does not remember these values:\n.*\n {2}--election-timeout 60000\n/);
   const same = await runtime([...UP, "--detach", "--max-value", String(VALUE_BYTES_MAX_DEFAULT)]);
   expect(same).toMatchObject({ err: "", status: 0 });
   expect(await runtime(["up"], { input: "get apple\n" })).toMatchObject({ out: "apple -> 123\n", status: 0 });
