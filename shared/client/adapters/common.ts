@@ -2,7 +2,7 @@
 
 import { badRequest, KvError } from "../../errors.ts";
 import { TTL_MS_MAX } from "../../limits.ts";
-import type { KvClient } from "../client.ts";
+import type { KvClient, PutOptions } from "../client.ts";
 
 export interface AdapterOptions {
   /** The prefix of all keys of this adapter. Clearing the adapter deletes no other keys. */
@@ -34,6 +34,21 @@ export function checkReachable(kv: KvClient): void {
 /** Libraries allow any TTL. Holdfast takes whole milliseconds, from 1 ms to ten years. */
 export function wholeTtl(ms: number): number {
   return Math.min(Math.max(Math.ceil(ms), 1), TTL_MS_MAX);
+}
+
+/**
+ * Stores a value, or deletes the key if the TTL is not positive. With the shortest TTL instead, a
+ * fast read would still find the value.
+ */
+export function putUnlessExpired(
+  kv: KvClient,
+  key: string,
+  value: string,
+  ttlMs: number | undefined,
+  options: Pick<PutOptions, "consistency" | "ifVersion"> = {},
+): Promise<unknown> {
+  if (ttlMs !== undefined && ttlMs <= 0) return kv.delete(key, options);
+  return kv.put(key, value, { ...options, ttlMs: ttlMs === undefined ? undefined : wholeTtl(ttlMs) });
 }
 
 /**
