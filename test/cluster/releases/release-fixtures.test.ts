@@ -57,12 +57,33 @@ interface Expected {
   readonly store?: { readonly data: Entries; readonly tokens: Tokens };
   /** From releases that store version samples: a key whose tombstone is older than the last one. */
   readonly due?: string;
+  /** From releases with collections: the declaration of `issues`, without its schema. */
+  readonly collection?: Declared;
+}
+
+interface Issue {
+  readonly id: string;
+  readonly slug: string;
+  readonly title: string;
+  readonly created: Date;
+  readonly isOpen: boolean;
+  readonly tags: string[];
+  readonly rank?: number;
+}
+
+interface Declared {
+  readonly unique: { slug: ["slug"] };
+  readonly indexes: {
+    board: { by: ["isOpen"]; sort: ["created"] };
+    tagged: { by: ["tags"]; sort: ["rank"] };
+    titles: { sort: ["title"] };
+  };
 }
 
 describe.each(RELEASES)("%s", (release) => {
   const fixture = path.join(FIXTURES, release);
   const expected = JSON.parse(fs.readFileSync(path.join(fixture, "expected.json"), "utf8")) as Expected;
-  const { ports, tokens, store, due } = expected;
+  const { ports, tokens, store, due, collection } = expected;
   const address = `127.0.0.1:${ports.coordinator}`;
   let folder = "";
 
@@ -103,11 +124,12 @@ describe.each(RELEASES)("%s", (release) => {
   });
 
   if (tokens)
-    test("the backup restores the applications and streams", async () => {
+    test("the backup restores the applications, streams and collections", async () => {
       await using cluster = await startCluster();
       await restore(cluster, "now");
       await expectApplications(cluster.addresses.join(), tokens);
       await expectStreams(await cluster.connect(PATIENT), 6);
+      if (collection) await expectIssues(await cluster.connect(PATIENT), collection);
     });
 
   if (store)
@@ -130,12 +152,13 @@ describe.each(RELEASES)("%s", (release) => {
     });
 
   if (store)
-    test("the embedded store has every value, its applications and its streams", async () => {
+    test("the embedded store has every value, its applications, streams and collections", async () => {
       const port = await freePort();
       await using kv = await open(path.join(folder, "store"), { ...PATIENT, port });
       expect(await entriesOf(kv)).toEqual(unexpired(store.data));
       await expectApplications(`127.0.0.1:${port}`, store.tokens);
       await expectStreams(kv, 9);
+      if (collection) await expectIssues(kv, collection);
     });
 
   // These releases have left it shared.
@@ -211,6 +234,8 @@ describe.each(RELEASES)("%s", (release) => {
         await expectApplications(address, tokens);
         await expectStreams(kv, 9);
       });
+
+    if (collection) test("have the records of a collection, and their indexes", () => expectIssues(kv, collection));
 
     test("have the Redis collections", async () => {
       const reads = ["HGETALL hash", "SMEMBERS set", "ZRANGE zset 0 -1 WITHSCORES", "RPUSH list d", "LRANGE list 0 -1"];
@@ -309,6 +334,28 @@ async function expectStreams(kv: KvClient, count: number): Promise<void> {
   expect(await kv.stream("chat").add("next")).toEqual({ id: count + 1 });
   expect(await messagesOf(kv, "expired")).toEqual([]);
   expect(await kv.stream("expired").add("next")).toEqual({ id: count / 3 + 1 });
+}
+
+/** The release's indexes answer without a `prepare`, and new writes keep them right. */
+async function expectIssues(kv: KvClient, declared: Declared): Promise<void> {
+  const validate = (issue: unknown) => ({
+    value: { ...(issue as Issue), created: new Date((issue as Issue).created) },
+  });
+  const types = {} as { input: Issue; output: Issue };
+  const schema = { "~standard": { version: 1, vendor: "fixture", validate, types } } as const;
+  const issues = kv.collection("issues", { ...declared, schema });
+  const idsOf = ({ items }: { readonly items: readonly Issue[] }) => items.map(({ id }) => id);
+  const created = new Date("2024-02-03");
+  expect(await issues.find("slug", { slug: "LOGIN" })).toMatchObject({ title: "Ärger ~ 日本語 🍎", created });
+  expect(await issues.tenant("acme").find("slug", { slug: "login" })).toMatchObject({ id: "acme" });
+  expect(idsOf(await issues.list("board", { isOpen: true }))).toEqual(["logo", "login"]);
+  expect(idsOf(await issues.list("board", { isOpen: true }, { from: created }))).toEqual(["login"]);
+  expect(idsOf(await issues.list("tagged", { tags: "ui" }))).toEqual(["moved", "logo", "login"]);
+  expect(idsOf(await issues.list("titles", {}))).toEqual(["logo", "moved", "login"]);
+  await expect(issues.update("logo", { slug: "renamed" })).rejects.toMatchObject({ code: "CONDITION_FAILED" });
+  for (const slug of ["moved", "deleted", "expired"]) await issues.update("logo", { slug, rank: 11 });
+  expect(idsOf(await issues.list("tagged", { tags: "ui" }))).toEqual(["moved", "login", "logo"]);
+  expect(await issues.check()).toEqual([]);
 }
 
 async function messagesOf(kv: KvClient, stream: string): Promise<unknown[]> {
