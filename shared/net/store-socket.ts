@@ -23,7 +23,7 @@ const LINE_CHARS_MAX = 1_024;
 
 /**
  * `tether`: no lines follow. Each guest process keeps one, to learn when the holder leaves.
- * `notice`: the same for a client that cannot take over. Release 0.6.0 treats it as `leader`.
+ * `notice`: the same for a client that cannot take over.
  */
 export type Destination = "leader" | "node" | "tether" | "notice";
 

@@ -363,7 +363,7 @@ export const OPERATIONS = {
       /** 0: the waiter leaves the queue, or does not join it. */
       waitMs: { type: "integer", min: 0, max: LOCK_POLL_MS },
       /** Of an earlier answer: the waiter joins the queue as if it had come then. */
-      ticket: { type: "integer", optional: true, min: 0, max: Number.MAX_SAFE_INTEGER, since: { revision: 4 } },
+      ticket: { type: "integer", optional: true, min: 0, max: Number.MAX_SAFE_INTEGER },
     },
     app: ["key", "waiter", "waitMs", "ticket"],
   },

@@ -7,21 +7,7 @@ export interface Intended {
   readonly answers: readonly string[];
 }
 
-export const INTENDED: readonly Intended[] = [
-  {
-    reason: "JSON that is only valid with --escapes is refused without it, and not stored damaged",
-    answers: ["shell import json.tsv --dry-run"],
-  },
-  { reason: "import accepts the times and the footer of psql", answers: ["shell import psql.tsv --dry-run"] },
-  {
-    reason: "a command that writes does not guess its cluster",
-    answers: ["a write with --host of another machine"],
-  },
-  {
-    reason: "close waits for only one more commit of a stream.delete",
-    answers: ["close during the stream.delete of 200 chunks"],
-  },
-];
+export const INTENDED: readonly Intended[] = [];
 
 /** The calls that write, by their owner. */
 const WRITERS = {

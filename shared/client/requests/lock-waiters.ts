@@ -21,7 +21,7 @@ const ADVICE_MS_MAX = 1_000;
 interface Ticket {
   /** Another leader has other numbers. */
   readonly session: Session | null;
-  /** Undefined until the leader has answered. One of 0.6.0 has no tickets. */
+  /** Undefined until the leader has answered. */
   number?: number | undefined;
   /** Resolves when the leader has answered, or has failed to. */
   readonly drawn: Promise<unknown>;

@@ -13,7 +13,7 @@ const ADVICE = "too old for this one: stop all servers, and start them with the 
 const REFUSAL = { code: "UNSUPPORTED_PROTOCOL", outcome: "failed", message: expect.stringContaining(ADVICE) };
 const TOO_OLD = Object.values(RELEASES).filter((commit) => commit !== PREVIOUS_RELEASE);
 
-describe.skipIf(!hasReleases()).each(variants([RELEASES.sixth], TOO_OLD, 2))("servers of %s", (commit) => {
+describe.skipIf(!hasReleases()).each(variants([RELEASES.seventh], TOO_OLD, 2))("servers of %s", (commit) => {
   let cluster: ClusterProcess;
   const started: NodeProcess[] = [];
 

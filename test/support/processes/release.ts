@@ -28,9 +28,10 @@ export const RELEASES = {
   fifth: "3b11b5fd",
   sixth: "538131d1",
   seventh: "6cfb7d0c",
+  eighth: "15c50c19",
 } as const;
 /** New processes work with its servers, and refuse those of the others. */
-export const PREVIOUS_RELEASE = RELEASES.seventh;
+export const PREVIOUS_RELEASE = RELEASES.eighth;
 
 /** Whether the history has all releases. A shallow clone has not. */
 export function hasReleases(): boolean {

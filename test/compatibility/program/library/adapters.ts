@@ -106,7 +106,12 @@ async function useSessions(kv: KvClient, library: Library): Promise<void> {
   await ask("SessionStore.set with an expiry", (id) => saved(id, lasting as never));
   await askOdd("SessionStore.set of a session", (odd, id) => saved(id, odd));
   await askOdd("SessionStore.set of a field", (odd, id) => saved(id, { ...session, odd } as never));
-  await askOdd("SessionStore.set with expires", (expires, id) => saved(id, { cookie: { expires } } as never));
+  await askOdd("SessionStore.set with expires", async (expires, id) => {
+    const set = await called((done) => store.set(id, { cookie: { expires } }, done));
+    // Releases up to 0.7.0 keep a session whose cookie has expired for 1 ms.
+    await eventually(async () => ((await kv.get(`login:${id}`))?.ttlMs ?? Infinity) > 1);
+    return [set, await called((done) => store.get(id, done))];
+  });
   await askOdd("SessionStore.get of an id", (odd) => called((done) => store.get(odd, done)));
   await ask("SessionStore.clear", async () => [await called((done) => store.clear(done)), await everything(kv)]);
   await askOddOptions("SessionStore", "prefix ttlMs", (odd) => void new SessionStore(kv, odd));
