@@ -11,7 +11,7 @@ import { LARGE_REQUEST_BYTES } from "../../shared/net/backpressure.ts";
 import type { HttpCaller } from "../../shared/net/http-auth.ts";
 import { rememberCaller } from "./callers.ts";
 import { jsonOf, percentDecoded, type Route } from "./routes.ts";
-import type { Schema } from "./schemas.ts";
+import { compileValidator } from "./validation.ts";
 
 /** What the handlers of plain requests use of a request. */
 export type PlainRequest = Pick<
@@ -44,8 +44,6 @@ export interface PlainOptions {
   readonly idOf: (request: IncomingMessage) => string;
   /** @throws KvError if a request is refused before its body is read */
   readonly check: (request: PlainRequest, reply: PlainReply, forApps: boolean) => HttpCaller;
-  /** Compiles the schema of a body. */
-  readonly compile: (part: { readonly schema: Schema }) => (body: unknown) => { readonly error?: Error };
   readonly refuse: (thrown: unknown, request: PlainRequest, reply: PlainReply) => void;
   /** Gets all other requests. */
   readonly others: RequestListener;
@@ -65,12 +63,12 @@ const TYPES: ReadonlySet<string | undefined> = new Set([
 ]);
 
 export function plainRequests(options: PlainOptions): RequestListener {
-  const { valueBytesMax, compile, idOf, check, refuse, others } = options;
+  const { valueBytesMax, idOf, check, refuse, others } = options;
   const routes = new Map(
     options.routes.filter(({ path }) => path === "/keys/{key}").map((route) => [route.method as string, route]),
   );
   const bodyBytesMax = Math.min(valueBytesMax, LARGE_REQUEST_BYTES - 1);
-  const validate = compile({ schema: routes.get("PUT")?.body?.schema ?? {} });
+  const validate = compileValidator({ schema: routes.get("PUT")?.body?.schema ?? {} });
 
   const answer = async ({ handle }: PlainRoute, request: Request, reply: Reply): Promise<void> => {
     try {

@@ -24,8 +24,8 @@ const ALLOWED: Readonly<Record<string, Readonly<Record<string, number>>>> = {
   },
   "the text comes from Node.js, a library, etcd or Redis": {
     "coordinator/embedded/ports.ts": 1,
-    "coordinator/http/keys.ts": 1,
     "coordinator/http/routes.ts": 1,
+    "coordinator/http/validation.ts": 1,
     "coordinator/redis/lua/thread.ts": 1,
     "coordinator/server/etcd/gateway.ts": 1,
     "coordinator/shell/import/read-entries.ts": 1,
