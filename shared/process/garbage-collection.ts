@@ -2,7 +2,7 @@
 
 import { setFlagsFromString } from "node:v8";
 
-/** Call it before the program does anything else. */
+/** Call it when the program is loaded: with other flags, Node.js cannot use its modules' code cache. */
 export function tuneGarbageCollection(): void {
   // V8 allocates new arrays directly in the old generation, if most arrays from one place in the
   // code survive a garbage collection. Our arrays of operations in flight do, although they are not
