@@ -10,6 +10,16 @@ export const EVERYWHERE: readonly Expectation[] = [
     { count: "11", messages: 11, isLargeIntact: true, rival: "LOCKED" },
   ],
   ["the coordinator of a test cluster votes, and its files are removed", "cluster.mjs", { apple: "1", left: [] }],
+  [
+    "a guest and `connect` use a collection of a shared store, also after its holder is killed",
+    "shared.mjs",
+    {
+      before: ["guest", "script"],
+      after: ["CONDITION_FAILED", "successor"],
+      names: ["guest", "holder", "script", "successor"],
+      problems: [],
+    },
+  ],
 ];
 
 const REFUSAL = {
