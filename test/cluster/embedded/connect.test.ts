@@ -19,11 +19,10 @@ import { folder } from "../../support/processes/own-folder.ts";
 import { ROOT, runtime, upOnOwnPorts, useProjects } from "../up/commands.ts";
 import { HAS_PRIVATE_NETWORKS, privateNetwork } from "../up/private-network.ts";
 import { runApplication, startApplication } from "./applications.ts";
+import { simulateBlockedGuestMs } from "../../simulation/mutants/switches.ts";
 
 const SHARED = { ...PATIENT, shared: true };
 const SHORT = { timeoutMs: 100 };
-/** A holder waits for a second, and then takes a client for blocked. */
-const BLOCKED_MS = 900;
 /** A client gives up a TCP connection whose ping has no answer for 4 s. */
 const PING_OVERDUE_MS = 4_000;
 const TOKEN = "0123456789abcdef0123";
@@ -115,24 +114,26 @@ test("only the port needs the token, and it is used if the socket is out of reac
 
 test("a write at any moment of a handover has a known outcome", async () => {
   let holder = await open("data", SHARED);
+  // Otherwise a stall of a second would make the holder take a client for blocked, and cut it off.
+  simulateBlockedGuestMs(2 * PATIENT.timeoutMs);
+  onTestFinished(() => simulateBlockedGuestMs());
   // A client that has been refused once sends nothing more. So each writes once, a little later.
   const clients = await Promise.all(Array.from({ length: 30 }, () => connect("./data", PATIENT)));
   for (let round = 0; round < (LONG ? 20 : 2); round++) {
     const key = `count ${round}`;
     await Promise.all(clients.map((kv) => kv.increment(key)));
-    const startedAtMs = performance.now();
-    const closed = holder.close();
+    let isClosed = false;
+    void holder.close().then(() => (isClosed = true));
     const failures: unknown[] = [];
     const writes: Promise<unknown>[] = [];
     for (const kv of clients) {
       writes.push(kv.increment(key).catch((error: unknown) => failures.push(error)));
       await nextIteration();
     }
-    await closed;
-    const hasStalled = performance.now() - startedAtMs > BLOCKED_MS;
+    await until("each client to release the holder", () => isClosed);
     holder = await open("data", SHARED);
     await Promise.all(writes);
-    if (!hasStalled) expect([failures, await textOf(holder, key)]).toEqual([[], String(2 * clients.length)]);
+    expect([failures, await textOf(holder, key)]).toEqual([[], String(2 * clients.length)]);
   }
   await Promise.all([...clients, holder].map((kv) => kv.close()));
 });

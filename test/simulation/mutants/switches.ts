@@ -29,6 +29,11 @@ export function simulateParts(keys?: number): void {
   setConstant(constantId("shared/limits.ts", "PART_KEYS"), keys);
 }
 
+/** How long the holder of an open store waits for a guest in a handover. Default: the real time. */
+export function simulateBlockedGuestMs(ms?: number): void {
+  setConstant(constantId("coordinator/embedded/sharing/guests.ts", "BLOCKED_GUEST_MS_MAX"), ms);
+}
+
 /** Sets these thresholds in the files that are loaded, and restores all others. */
 export function simulateThresholds(values: Constants = {}): void {
   const ids = Object.entries(THRESHOLDS).flatMap(([file, constants]) =>
