@@ -4,6 +4,7 @@ import type { ConnectionHandlers, NdjsonConnection } from "../../shared/net/conn
 import { listen, type Listener } from "../../shared/net/listener.ts";
 import { NO_SECURITY } from "../../shared/net/security.ts";
 import { callNode } from "../../storage-node/server.ts";
+import { pauseTimeInStalls } from "../support/fake-time.ts";
 
 const connection = { lineBytesMax: 1024, outputBytesMax: 65_536, requireObjectFirst: false };
 const listeners: Listener[] = [];
@@ -40,6 +41,7 @@ test.each([
 });
 
 test("if a node does not answer in time, the result is null, and the connection is closed", async () => {
+  pauseTimeInStalls();
   let taken: NdjsonConnection | undefined;
   const { address, listener } = await peer((link) => (taken = link));
   expect(await callNode(address, {}, { timeoutMs: 300, connection })).toBeNull();

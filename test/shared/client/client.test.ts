@@ -11,7 +11,7 @@ import { KvError } from "../../../shared/errors.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { until } from "../../support/polling.ts";
 import { FakeServer, memory, type Script } from "./fake-server.ts";
-import { followFakeTime } from "../../support/fake-time.ts";
+import { followFakeTime, pauseTimeInStalls } from "../../support/fake-time.ts";
 
 const closing: (() => Promise<void>)[] = [];
 afterEach(async () => {
@@ -25,7 +25,7 @@ async function start(script?: Script): Promise<FakeServer> {
 }
 
 async function client(addresses: string | string[], options?: ConnectOptions): Promise<KvClient> {
-  const kv = await connect(addresses, options);
+  const kv = await connect(addresses, { connectTimeoutMs: PATIENT.timeoutMs, ...options });
   closing.push(() => kv.close());
   return kv;
 }
@@ -157,6 +157,7 @@ test("a lost read is not repeated if the client has sent a write behind it that 
 });
 
 test("C8: the client reports an unknown outcome as unknown", async () => {
+  pauseTimeInStalls();
   const server = await start((asked) =>
     server.asked.length === 1 ? asked.cut() : asked.refuse("TIMEOUT", { outcome: "unknown", retryable: true }),
   );
@@ -302,6 +303,7 @@ test("when the leader dies, the client finds the standby that the leader had nam
 });
 
 test("a coordinator that leads in an older epoch is not used", async () => {
+  pauseTimeInStalls();
   const zombie = await start();
   const leader = await start();
   const standby = await start();
@@ -318,6 +320,7 @@ test("a coordinator that leads in an older epoch is not used", async () => {
 });
 
 test("a coordinator of another cluster is not used", async () => {
+  pauseTimeInStalls();
   const server = await start();
   const foreign = await start();
   foreign.hello = { ...foreign.hello, cluster: "another", epoch: 9 };
@@ -331,6 +334,7 @@ test("a coordinator of another cluster is not used", async () => {
 });
 
 test("without a leader an operation fails at its deadline, and one that was sent before is unknown", async () => {
+  pauseTimeInStalls();
   const server = await start(() => {});
   const kv = await client(server.address);
   const sent = failure(kv.put("a", "1", { timeoutMs: 300 }));
@@ -343,6 +347,7 @@ test("without a leader an operation fails at its deadline, and one that was sent
 });
 
 test("if the leader does not answer, the client searches for a new one", async () => {
+  pauseTimeInStalls();
   const next = await start();
   const silent = await start(() => {});
   next.hello = { ...next.hello, role: "standby" };
@@ -473,6 +478,7 @@ test("everything that was in flight when the leader died is sent again", async (
 });
 
 test("caches fail at once after one operation has waited in vain, until there is a leader again", async () => {
+  pauseTimeInStalls();
   const server = await start();
   const kv = await client(server.address, { timeoutMs: 300 });
   const [cache, sessions] = [new KeyvStore(kv), new SessionStore(kv)];
@@ -546,6 +552,7 @@ test("connect waits for a busy coordinator, and does not ask it again meanwhile"
 });
 
 test("if connect finds no leader, its error says what each address answered", async () => {
+  pauseTimeInStalls();
   const gone = await FakeServer.start();
   await gone.stop();
   const standby = await start();

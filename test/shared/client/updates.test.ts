@@ -157,7 +157,9 @@ test("calls with many keys return one result for each", async () => {
 describe("scans", () => {
   test("can return values and pages, and skip expired keys", async () => {
     await kv.putMany(numbers(50).map((index) => [`scanned:${index}`, `value ${index}`]));
-    await kv.put("scanned:short", "x", { ttlMs: 1 });
+    // A get of the key itself would delete it.
+    for (const key of ["scanned:short", "clock"]) await kv.put(key, "x", { ttlMs: 1 });
+    await expect.poll(() => kv.get("clock")).toBeNull();
     await kv.put("scanned:long", "x", { ttlMs: 60_000 });
     await kv.delete("scanned:7");
     const found = new Map<string, string>();
@@ -252,7 +254,7 @@ describe("locks", () => {
   });
 
   test("waiting for a lock survives a time without a leader", async () => {
-    const impatient = await cluster.connect({ timeoutMs: 1_000 });
+    const impatient = await cluster.connect({ timeoutMs: 1_000, connectTimeoutMs: Infinity });
     await cluster.stopLeader();
     const waiting = impatient.lock("patient", { waitMs: 60_000 });
     await expect(impatient.put("other", "x")).rejects.toMatchObject({ retryable: true });

@@ -23,13 +23,14 @@ function allocatedOld(prepare: string): number {
     }
     console.log(old);`;
   // V8 starts to allocate in the old generation once the young one has its full size: here 1 MB.
-  const flags = ["--allow-natives-syntax", "--max-semi-space-size=1", "--input-type=module"];
+  // Without `--predictable`, the result would depend on when its background threads run.
+  const flags = ["--allow-natives-syntax", "--max-semi-space-size=1", "--predictable", "--input-type=module"];
   const { stdout, stderr } = spawnSync(process.execPath, [...flags, "-e", script], { encoding: "utf8" });
   expect(stderr).toBe(""); // V8 reports a flag that it does not know here, and continues
   return Number(stdout);
 }
 
-test("the V8 flag for servers keeps new arrays in the young generation", { retry: 2 }, () => {
+test("the V8 flag for servers keeps new arrays in the young generation", () => {
   // If the first line fails, V8 no longer needs the flag: delete it.
   expect(allocatedOld("")).toBeGreaterThan(250);
   expect(allocatedOld(`(await import("${MODULE.href}")).tuneGarbageCollection();`)).toBe(0);

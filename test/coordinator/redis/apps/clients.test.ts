@@ -351,7 +351,7 @@ describe("the port's clients of the cluster", () => {
     await using session = await operatorOf(own);
     const [shop, blog] = [await addApp(session, "shop"), await addApp(session, "blog")];
     await using patient = await servePort(own);
-    await using hasty = await servePort(own, { kv: await soon(() => own.connect({ timeoutMs: 300 })) });
+    await using hasty = await servePort(own, { kv: await own.connect({ timeoutMs: 300, connectTimeoutMs: Infinity }) });
     const peer = await patient.logIn(shop);
     await peer.ask("SET a 1");
     await own.stopLeader();

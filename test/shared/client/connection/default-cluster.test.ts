@@ -8,6 +8,7 @@ import { checkOwner, defaultCluster, findDefaultSeeds } from "../../../../shared
 import type { ClientHelloAnswer } from "../../../../shared/protocol/client-messages.ts";
 import { PATIENT } from "../../../support/patient.ts";
 import { CLUSTER, FakeServer } from "../fake-server.ts";
+import { pauseTimeInStalls } from "../../../support/fake-time.ts";
 
 let folder = "";
 beforeEach(() => {
@@ -63,6 +64,7 @@ describe("connect without an address", () => {
   });
 
   test("finds the cluster of the directory, and takes no other one for it", async () => {
+    pauseTimeInStalls();
     write("data/up/cluster.json", { format: 1, cluster: CLUSTER, addresses: [server.address] });
     const kv = await connect();
     await kv.put("a", "1");
@@ -103,7 +105,7 @@ describe("connect without an address", () => {
   test("uses HOLDFAST_CONNECT elsewhere", async () => {
     vi.stubEnv("HOLDFAST_CONNECT", server.address);
     server.hello = { ...server.hello, directory: "/srv/shop" }; // it was named explicitly, so it is allowed
-    const kv = await connect({ timeoutMs: 1_000 });
+    const kv = await connect(PATIENT);
     expect(await kv.get("a")).toBeNull();
     await kv.close();
   });

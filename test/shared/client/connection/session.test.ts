@@ -12,6 +12,7 @@ import { materialFor, sign } from "../../../support/dated-certificates.ts";
 import { FakeServer, type Script } from "../fake-server.ts";
 import { PATIENT } from "../../../support/patient.ts";
 import { until } from "../../../support/polling.ts";
+import { pauseTimeInStalls } from "../../../support/fake-time.ts";
 
 const closing: (() => Promise<void>)[] = [];
 afterEach(async () => {
@@ -89,6 +90,7 @@ test("answers can come in any order", async () => {
 });
 
 test("an operation that reports progress has no deadline any more", async () => {
+  pauseTimeInStalls();
   const { session, server } = await serverAndSession(({ message, answer }) => {
     if (message.op === "setreplica") answer({ operation: "1", slotsMoved: 1, done: false });
   });
@@ -126,6 +128,7 @@ test("if a whole line is refused, each of its operations is refused", async () =
 });
 
 test("C8: without an answer in time the outcome is unknown, and a late answer is ignored", async () => {
+  pauseTimeInStalls();
   const { session, server } = await serverAndSession(
     ({ message, answer }) => message["key"] === "b" && answer({ version: "3.2" }),
   );
@@ -136,6 +139,7 @@ test("C8: without an answer in time the outcome is unknown, and a late answer is
 });
 
 test("the coordinator gets a shorter time limit than the caller has set", async () => {
+  pauseTimeInStalls();
   const { session, server } = await serverAndSession();
   await session.call({ op: "put", key: "a", value: "1" }, undefined, { timeoutMs: 500 });
   const timeoutMs = server.of("put")[0]?.["timeoutMs"] as number;
@@ -250,6 +254,7 @@ test("there are different errors for a closed port, a bad address, and a port wi
   const silent = await FakeServer.start();
   closing.push(() => silent.stop());
   silent.hello = { id: -1 };
+  pauseTimeInStalls();
   const error = await failure(openSession(silent.address, { timeoutMs: 50 }));
   expect(error.code).toBe("NODE_UNREACHABLE");
   expect(error.message).toContain("hello");
@@ -304,6 +309,7 @@ test("drain waits for open calls, and close ends them", async () => {
 });
 
 test("a connection ends if nothing arrives on it any more, also during a long operation", async () => {
+  pauseTimeInStalls();
   const { session, server } = await serverAndSession(() => {});
   const paused = await openSession(server.address);
   closing.push(() => paused.close());
