@@ -1,42 +1,15 @@
 import { expect, test } from "vitest";
 import { FakeCluster } from "./fake-cluster.ts";
 import { runLines } from "./run-shell.ts";
+import { sampleCommands, sampleOutput } from "./sample-session.ts";
+import { simulateSlots } from "../../simulation/mutants/switches.ts";
+
+simulateSlots(); // the expected figures are those of 4,096 slots
 
 test("the output of the sample session never changes", async () => {
-  const { output, errors, status } = await runLines([
-    "addnode A 5001",
-    "addnode B 5002",
-    "setreplica 2",
-    "put apple 123",
-    "get apple",
-    "show",
-    "stats",
-    "del apple",
-    "get apple",
-    "exit",
-    "put never 1",
-  ]);
+  const { output, errors, status } = await runLines(sampleCommands(5001, 5002));
   expect(errors).toBe("");
-  expect(output).toBe(`Node added: A (127.0.0.1:5001)
-Rebalancing after adding node A...
-Node added: B (127.0.0.1:5002)
-Rebalancing after adding node B...
-[Coordinator] Replica set to 2
-Replicas for key apple: A B
-[A] PUT apple = 123 -> {"status":"ok"}
-[B] PUT apple = 123 -> {"status":"ok"}
-apple -> 123
-Active Nodes:
-  A (127.0.0.1:5001, keys=1)
-  B (127.0.0.1:5002, keys=1)
-[System Stats]
-Nodes: 2
-Total Keys: 2
-Avg Keys per Node: 1
-Distinct Keys: 1
-Deleted: apple
-Key not found: apple
-`);
+  expect(output).toBe(sampleOutput(5001, 5002));
   expect(status).toBe(1);
 });
 
