@@ -1,6 +1,6 @@
 // Misbehaving HTTP clients against real processes: thousands of idle connections, and headers and
 // bodies that never end. Other clients must be served meanwhile, and the coordinator's memory must
-// not grow. test/coordinator/http/limits.test.ts tests how each connection is closed.
+// not grow. test/coordinator/http/limits.slow.test.ts tests how each connection is closed.
 import { once } from "node:events";
 import fs from "node:fs";
 import { connect, type Socket } from "node:net";

@@ -13,8 +13,9 @@
 //   compared with the sealed ones, and keys that only it holds are removed.
 //
 // Other files switch further rules off: W1 and W4 in watch.slow.test.ts, T2, T3, T7 to T9 and T12
-// in transactions.test.ts, C8-before in core/sequencer/update.test.ts, W7 in timelines.test.ts, and
-// C12 in scan/scan.test.ts. core/sequencer/in-doubt.test.ts has C5-all, C8-batch and W6-doubts.
+// in transactions.slow.test.ts, C8-before in core/sequencer/update.test.ts, W7 in
+// timelines.slow.test.ts, and C12 in scan/scan.slow.test.ts. core/sequencer/in-doubt.test.ts has
+// C5-all, C8-batch and W6-doubts.
 import { describe, expect, test } from "vitest";
 import { SEED } from "../support/seed.ts";
 import { runSeed } from "./run.ts";

@@ -1,5 +1,5 @@
 // Scripted scenarios for transactions (T). With one copy, the journal of each key is on another
-// node. transactions.test.ts has the scenarios that need two disjoint quorums.
+// node. transactions.slow.test.ts has the scenarios that need two disjoint quorums.
 import type { Message } from "../world/network.ts";
 import { retryOf } from "./leader.ts";
 import { A, B, C, FIRST, KEY, resultOf, type ScriptedCluster, type Scripts, SECOND, step, writes } from "./script.ts";
