@@ -181,19 +181,19 @@ test("the store does not keep the large text from which a value was cut", async 
 longTest("a worker thread can open a store, unless another thread has", async () => {
   const output = await runApplication(
     `import { once } from "node:events";
-     import { isMainThread, parentPort, Worker } from "node:worker_threads";
-     const inWorker = async () => {
-       const worker = new Worker(new URL(import.meta.url));
+     import { isMainThread, parentPort, Worker, workerData } from "node:worker_threads";
+     const inWorker = async (options) => {
+       const worker = new Worker(new URL(import.meta.url), { workerData: options });
        worker.on("message", console.log);
        await once(worker, "exit");
      };
      if (isMainThread) {
        await inWorker();
        const kv = await open();
-       await inWorker();
+       await inWorker({ timeoutMs: 100 });
        console.log((await kv.increment("count")).value);
      } else {
-       const counted = open({ timeoutMs: 3_000 }).then((kv) => kv.increment("count", 1, { timeoutMs: 60_000 }));
+       const counted = open(workerData).then((kv) => kv.increment("count"));
        parentPort.postMessage(await counted.then(({ value }) => value, ({ code }) => code));
      }`,
   );
