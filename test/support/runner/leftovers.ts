@@ -68,7 +68,7 @@ function without(all: readonly string[], some: readonly string[]): string[] {
 function callersOf(origin: Error | undefined): string {
   const lines = (origin?.stack ?? "").replace("Error: ", "").split("\n");
   return lines
-    .filter((line) => !/(?:leftovers|timers)\.ts|<anonymous>/.test(line))
+    .filter((line) => !/(?:leftovers|timers)\.ts|\(<anonymous>\)/.test(line))
     .slice(0, 1 + FRAMES)
     .join("\n");
 }
