@@ -10,6 +10,7 @@ import path from "node:path";
 import { createInterface } from "node:readline";
 import type { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
+import { LATE_OPTIMIZATION } from "./v8-flags.ts";
 
 /** The folder with package.json. It is searched for, because this file also runs in dist/. */
 const ROOT = findRoot(fileURLToPath(new URL(".", import.meta.url)));
@@ -73,7 +74,13 @@ export function startProgram(
   wrapper: readonly string[] = [],
   build = ROOT,
 ): NodeProcess {
-  const [command = "", ...rest] = [...wrapper, process.execPath, path.join(build, program), ...args];
+  const [command = "", ...rest] = [
+    ...wrapper,
+    process.execPath,
+    ...LATE_OPTIMIZATION,
+    path.join(build, program),
+    ...args,
+  ];
   const child = spawn(command, rest, { cwd: folder, env: programEnv(), stdio: ["ignore", "pipe", "pipe"] });
   let stdout = "";
   let stderr = "";
