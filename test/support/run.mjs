@@ -7,8 +7,9 @@
 //                          this after `npm ci`, and before it packs or installs a git repository.
 //                          The hooks are `postprepare` and `prepack`: npm warns of a `prepare`
 //                          script in a package that it installs from a file
-//   test <suite> [...]     builds, and runs one of `SUITES`. With a filter: no static checks, and
-//                          every test file that matches, in any suite
+//   test <suite> [...]     builds, and runs `long`, `rest`, or tiers such as `quick` or `gate,disks`
+//                          (runner/tiers.ts). With a filter: no static checks, and every test file
+//                          that matches, in any tier
 //   versions [...]         runs some tests on other versions of Node.js. Default: 26 and 24
 //   simulation | chaos | bench | bullmq-suite [...]
 //                          also compiles the tests, and runs test/<name>/main.ts
@@ -24,9 +25,6 @@ import { prepare, requireNode, runMain, tryPrepare } from "../../shared/bootstra
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 const RUNNERS = ["simulation", "chaos", "bench", "bullmq-suite"];
-
-/** For `npm test`, `test:all` and `test:long`. The projects are in vitest.config.ts. */
-const SUITES = { quick: ["--project=quick-*"], rest: ["--project=!quick-*"], long: ["--mode=varying"] };
 
 /** The default of `versions`. */
 const VERSIONS = ["26", "24"];
@@ -46,7 +44,7 @@ if (command === "build") {
   await prepare(PROGRAM);
 } else if (command === "package") {
   process.exitCode = await buildPackage();
-} else if (command === "test" && Object.hasOwn(SUITES, args[0])) {
+} else if (command === "test" && args.length > 0) {
   process.exitCode = await test(args[0], args.slice(1));
 } else if (command === "versions") {
   process.exitCode = await versions(args.length > 0 ? args : VERSIONS);
@@ -76,7 +74,7 @@ async function buildPackage() {
 }
 
 /**
- * @param {keyof typeof SUITES} suite
+ * @param {string} suite
  * @param {string[]} given Filters and options of vitest
  * @returns {Promise<number>} the exit status
  */
@@ -85,7 +83,7 @@ async function test(suite, given) {
   if (!isInstalled(ROOT, { dev: true })) return 1; // all checks need packages
   const filtered = given.some((arg) => !arg.startsWith("-"));
   const failed = built ? [] : ["build"];
-  if (!filtered && suite !== "rest") failed.push(...(await staticChecks()));
+  if (!filtered && ["quick", "long"].includes(suite)) failed.push(...(await staticChecks()));
   const env = { ...process.env };
   if (suite === "long") {
     env.HOLDFAST_LONG = "1";
@@ -93,9 +91,9 @@ async function test(suite, given) {
     process.stderr.write(`To repeat this run, set SEED=${env.SEED}\n`);
   }
   if (suite === "quick" && !filtered) env.HOLDFAST_NO_SKIPS = "1";
-  const projects = filtered ? [] : SUITES[suite];
+  const mode = filtered ? [] : [`--mode=${suite === "long" ? "varying" : suite}`];
   // Runs last, so that its summary is at the end of the output.
-  if (!(await runTool("vitest", "vitest", ["run", ...projects, ...given], env))) failed.push("vitest");
+  if (!(await runTool("vitest", "vitest", ["run", ...mode, ...given], env))) failed.push("vitest");
   const withSeed = env.SEED === undefined ? "" : `, with SEED=${env.SEED}`;
   if (failed.length > 0) process.stderr.write(`failed: ${failed.join(", ")}${withSeed}\n`);
   return failed.length === 0 ? 0 : 1;
@@ -106,9 +104,9 @@ async function staticChecks() {
   const failed = [];
   // The compiler and the linter are Go programs that keep most of what they allocate.
   const env = { GOGC: "400", ...process.env };
-  if (!(await runTool("oxlint", "oxlint", ["--type-aware"], env))) failed.push("lint");
+  // The linter has to compute all types anyway, so it also reports the compiler's errors.
+  if (!(await runTool("oxlint", "oxlint", ["--type-aware", "--type-check"], env))) failed.push("lint or types");
   if (!(await runTool("oxfmt", "oxfmt", ["--check"]))) failed.push("format");
-  if (!(await runTool("typescript", "tsc", ["--noEmit", "-p", "tsconfig.json"], env))) failed.push("types");
   if (!(await runTool("typescript", "tsc", ["-p", "coordinator/http/console/jsconfig.json"], env)))
     failed.push("console types");
   return failed;

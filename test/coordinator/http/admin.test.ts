@@ -1,6 +1,7 @@
 // The calls under /admin, against a real coordinator and real storage nodes.
 import { afterEach, describe, expect, test } from "vitest";
 import { always, closeAll, RestCluster, serveFake } from "./rest.ts";
+import { SLOTS } from "../../../shared/limits.ts";
 
 afterEach(closeAll);
 
@@ -19,7 +20,7 @@ describe("topology", () => {
       const second = await api.ask("POST", "/admin/nodes", { body });
       expect(second.status).toBe(202);
       expect(second.headers.get("location")).toBe(`/admin/operations/${String(second.json["operation"])}`);
-      expect(await cluster.follow(second)).toMatchObject({ kind: "addnode", phase: "done", slotsMoved: 4096 });
+      expect(await cluster.follow(second)).toMatchObject({ kind: "addnode", phase: "done", slotsMoved: SLOTS });
       await api.put("/keys/apple", { value: "123", consistency: "all" });
       await cluster.follow(await api.put("/admin/replicas", { replicas: 1 }));
       await cluster.follow(await api.put("/admin/replicas", { replicas: 2 }));
@@ -33,7 +34,7 @@ describe("topology", () => {
       const where = await api.get("/admin/where?key=apple");
       expect(where.json["replicas"]).toMatchObject([{ inSync: true }, { inSync: true }]);
       const ring = await api.get("/admin/ring");
-      expect(ring.json["slots"]).toHaveLength(4096);
+      expect(ring.json["slots"]).toHaveLength(SLOTS);
       expect((await api.get("/admin/slowlog")).json).toEqual({ operations: expect.any(Array) });
       expect(await cluster.follow(await api.ask("DELETE", "/admin/nodes/A"))).toMatchObject({ phase: "done" });
       expect((await api.get("/keys/apple")).json["value"]).toBe("123");

@@ -4,6 +4,8 @@ import { connect } from "../../../shared/client/client.ts";
 import { readExposition, type Exposition } from "../../support/exposition-check.ts";
 import { until } from "../../support/polling.ts";
 import { always, closeAll, RestCluster, serveFake, type Api } from "./rest.ts";
+import { SLOTS } from "../../../shared/limits.ts";
+import { pauseTimeInStalls } from "../../support/fake-time.ts";
 
 afterAll(closeAll);
 
@@ -106,7 +108,7 @@ test("the leader shows the epoch, elections, and the state, slots and keys of ea
   for (const node of ["A", "B"]) {
     expect(read.value("kv_node_up", { node })).toBe(1);
     expect(read.value("kv_node_state", { node, state: "up" })).toBe(1);
-    expect(read.value("kv_node_slots", { node })).toBe(4096);
+    expect(read.value("kv_node_slots", { node })).toBe(SLOTS);
     expect(read.value("kv_node_keys", { node })).toBe(1);
     expect(read.value("kv_node_heartbeat_age_seconds", { node })).toBeLessThan(3);
   }
@@ -115,6 +117,7 @@ test("the leader shows the epoch, elections, and the state, slots and keys of ea
 });
 
 test("a stopped node is shown as down, with the number of slots whose writes it missed", async () => {
+  pauseTimeInStalls(); // after each stall, the leader times the silence anew
   const [, b] = cluster.nodes;
   if (!b) throw new Error("no node");
   await b.stop();

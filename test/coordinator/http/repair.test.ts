@@ -4,11 +4,12 @@ import { afterEach, expect, test } from "vitest";
 import type { RawAnswer, OpenLocal } from "../../../coordinator/http/backend.ts";
 import { until } from "../../support/polling.ts";
 import { always, closeAll, RestCluster, serveFake } from "./rest.ts";
+import { SLOTS } from "../../../shared/limits.ts";
 
 afterEach(closeAll);
 
 const COUNTS = {
-  slotsTotal: 4096,
+  slotsTotal: SLOTS,
   slotsCompared: 0,
   slotsDifferent: 0,
   keysRepaired: 0,
@@ -50,12 +51,12 @@ test(
     await api.put("/keys/apple", { value: "1", consistency: "all" });
     const begun = await api.ask("POST", "/admin/repair");
     expect([begun.status, begun.headers.get("location")]).toEqual([202, "/admin/repair"]);
-    expect(begun.json).toMatchObject({ phase: "running", slotsTotal: 4096 });
+    expect(begun.json).toMatchObject({ phase: "running", slotsTotal: SLOTS });
     const ended = await until("the end of the repair", async () => {
       const { json } = await api.get("/admin/repair");
       return json["phase"] !== "running" && json;
     });
-    expect(ended).toEqual({ ...COUNTS, phase: "done", slotsCompared: 4096 });
+    expect(ended).toEqual({ ...COUNTS, phase: "done", slotsCompared: SLOTS });
   },
 );
 

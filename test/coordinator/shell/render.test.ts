@@ -14,6 +14,9 @@ import { BANNER, commandHelpLines, helpLines, usageLine } from "../../../coordin
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { OperationStatus } from "../../../shared/protocol/client-messages.ts";
 import { FakeCluster } from "./fake-cluster.ts";
+import { simulateSlots } from "../../simulation/mutants/switches.ts";
+
+simulateSlots(); // the expected figures are those of 4,096 slots
 
 const PLAIN = picocolors.createColors(false);
 

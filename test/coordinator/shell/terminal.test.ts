@@ -8,6 +8,9 @@ import { KvError } from "../../../shared/errors.ts";
 import { soon } from "../../support/polling.ts";
 import { CTRL_C, CTRL_D, openTerminal } from "./open-terminal.ts";
 import { FakeCluster } from "./fake-cluster.ts";
+import { simulateSlots } from "../../simulation/mutants/switches.ts";
+
+simulateSlots(); // the expected figures are those of 4,096 slots
 
 function threeNodes(): FakeCluster {
   const cluster = new FakeCluster();

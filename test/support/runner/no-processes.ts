@@ -27,5 +27,5 @@ syncBuiltinESMExports();
 afterAll(() => {
   prototype.spawn = spawn;
   if (refused.length > 0)
-    throw new Error(`this file starts ${refused.join(", ")}. To move it to test:all, import node:child_process`);
+    throw new Error(`this file starts ${refused.join(", ")}. To move it to the gate, import node:child_process`);
 });

@@ -5,24 +5,27 @@ import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
 import { suitesOf, varyingInLongRuns } from "./suites.ts";
+import { TIERS } from "./tiers.ts";
 
 const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
 const VITEST = "node_modules/vitest/vitest.mjs";
 
-test("vitest finds each test file in exactly one of the two suites", () => {
-  const filesOf = (projects: string): string[] => {
-    const args = [VITEST, "list", "--filesOnly", "--json", `--project=${projects}`];
+test("vitest finds each test file in exactly one tier", () => {
+  const filesOf = (mode: string): string[] => {
+    const args = [VITEST, "list", "--filesOnly", "--json", `--mode=${mode}`];
     const listed = JSON.parse(execFileSync(process.execPath, args, { cwd: ROOT, encoding: "utf8" }));
     return (listed as { file: string }[]).map(({ file }) => path.relative(ROOT, file));
   };
-  const [quick, rest] = [filesOf("quick-*"), filesOf("!quick-*")];
+  const [quick = [], ...later] = TIERS.map(filesOf);
+  const rest = later.flat();
+  expect(filesOf("rest").toSorted()).toEqual(rest.toSorted());
   const files = readdirSync(path.join(ROOT, "test"), { recursive: true, encoding: "utf8" })
     .filter((name) => /\.test\.\w+$/.test(name) && !name.includes("node_modules"))
     .map((name) => `test/${name}`);
   expect([...quick, ...rest].toSorted()).toEqual(files.toSorted());
   expect(quick).toEqual(expect.arrayContaining(["test/tidy.test.ts", "test/smoke/ports.test.ts"]));
   // One import of a file that starts processes would move all tests of REST.
-  expect(rest.filter((file) => file.includes("/coordinator/http/"))).toEqual([
+  expect(rest.filter((file) => file.includes("/coordinator/http/") && !file.includes(".slow."))).toEqual([
     "test/coordinator/http/auth/tls.test.ts",
   ]);
 });

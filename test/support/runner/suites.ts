@@ -1,8 +1,8 @@
-// Decides whether a test file belongs to `npm test` or to `npm run test:all`.
+// Decides whether a test file belongs to `npm test` or to a later tier (tiers.ts).
 //
 // `npm test` needs nothing but Node.js, skips nothing, and is quick. So it leaves out each file
 // that can start a process or skip a test, by itself or through the files of test/ that it imports.
-// It also leaves out `*.slow.test.ts`: files that compute for five seconds or more. Its only tests
+// It also leaves out `*.slow.test.ts`: files that compute for three seconds or more. Its only tests
 // with processes are those in test/smoke/.
 //
 // `npm run test:long` takes the files of both that do something else in it.
@@ -13,6 +13,9 @@ import { codeOnly, importsOf, type SourceFile } from "../source-text.ts";
 const STARTERS = ["node:child_process", "playwright-core"];
 const VARYING = ["test/support/long.ts", "test/support/seed.ts", "fast-check"];
 const SKIPS = /\.(?:skipIf|runIf)\(|\b(?:test|describe)\.skip\b|(?<![.#\w])skip\(/;
+/** Tests of these subjects depend on the real number of slots. */
+const NEEDS_ALL_SLOTS =
+  /^test\/(?:storage-node|simulation|models|contract|docs|shared\/(?:model|protocol))\/|\/ring\/|scan|count|usage|expiry/;
 
 /** Each test file is in one of these lists. `npm test` runs the first two. */
 export interface Suites {
@@ -45,6 +48,13 @@ export function suitesOf(files: readonly SourceFile[]): Suites {
 export function varyingInLongRuns(files: readonly SourceFile[]): SourceFile[] {
   const varying = withImporters(VARYING, files);
   return files.filter((file) => varying.has(file.path) || !file.path.endsWith(".test.ts"));
+}
+
+/** The files whose clusters start faster with fewer slots. Another process would have all. */
+export function withFewSlots(files: readonly SourceFile[]): string[] {
+  const starting = withImporters([...STARTERS, "node:worker_threads"], files);
+  const tests = files.map((file) => file.path).filter((file) => file.endsWith(".test.ts"));
+  return tests.filter((file) => !starting.has(file) && !NEEDS_ALL_SLOTS.test(file));
 }
 
 function startingOrSkipping(files: readonly SourceFile[]): Set<string> {

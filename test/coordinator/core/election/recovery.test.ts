@@ -10,6 +10,9 @@ import {
 import { assertState, encodeState, type ClusterState } from "../../../../shared/model/cluster-state.ts";
 import type { Ballot, ClusterId, Incarnation, NodeId, OwnerId } from "../../../../shared/model/record.ts";
 import { allSlots } from "../../../../shared/model/hash.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
+
+simulateSlots(); // the expected figures are those of 4,096 slots
 
 const CLUSTER = "c" as ClusterId;
 const NAMES = ["A", "B", "C", "D", "E"];

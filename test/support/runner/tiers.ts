@@ -1,0 +1,73 @@
+// Puts each test file into one tier: `quick` for `npm test`, `gate` for the rest of `.ci/run`, or
+// one of the groups that `.ci/run --all` adds. test/README.md says when to run which.
+//
+// suites.ts decides what is quick. Any other file is in the gate, unless a group names it. So a new
+// file is never forgotten.
+import type { Suites } from "./suites.ts";
+
+/** Beginnings of paths below test/. */
+export const GROUPS: Readonly<Record<string, readonly string[]>> = {
+  disks: [
+    "ageing/",
+    "clients/bullmq-kills.",
+    "cluster/disk/any-file.",
+    "cluster/embedded/many-stores.",
+    "cluster/embedded/root.",
+    "cluster/first-start.",
+    "cluster/memory/budgets.",
+    "storage-node/engine/directory/full-disk.",
+    "storage-node/engine/table/random-damage.",
+  ],
+  tools: [
+    "bench/",
+    "clients/event-source.",
+    "clients/fake-timers/",
+    "clients/redis-suite.",
+    "clients/runtimes.",
+    "clients/socket-io.",
+    "clients/tools/",
+    "coordinator/redis/documented-limits.",
+    "deploy/",
+    "support/runner/",
+    "systems/",
+  ],
+  clusters: [
+    "cluster/counts.",
+    "cluster/disk/healing.",
+    "cluster/failover/repair.",
+    "cluster/failover/rest.",
+    "cluster/failover/shell.",
+    "cluster/failover/topology.",
+    "cluster/failover/zones.",
+    "cluster/large-transactions.",
+    "cluster/text.",
+    "cluster/waiting.",
+    "simulation/mutation.",
+  ],
+  releases: [
+    "cluster/releases/forwarding.",
+    "cluster/releases/large-transactions.",
+    "cluster/releases/malformed-address.",
+    "cluster/releases/old-programs.",
+    "cluster/releases/package.",
+    "cluster/releases/token-names.",
+    "cluster/releases/too-old.",
+    "cluster/releases/types.",
+  ],
+  pages: ["console/embedded.", "console/page.", "console/signed-in.", "docs/deploy-open.", "docs/procedures."],
+};
+
+export const TIERS = ["quick", "gate", ...Object.keys(GROUPS)];
+
+/** @param mode vitest's `--mode`: `rest`, or tiers with commas between them. Any other has all. */
+export function tiersOfMode(mode: string): readonly string[] {
+  if (mode === "rest") return TIERS.filter((tier) => tier !== "quick");
+  const named = mode.split(",");
+  return named.every((tier) => TIERS.includes(tier)) ? named : TIERS;
+}
+
+export function tierOf(file: string, { inProcess, smoke }: Suites): string {
+  if (inProcess.includes(file) || smoke.includes(file)) return "quick";
+  const group = Object.entries(GROUPS).find(([, starts]) => starts.some((start) => file.startsWith(`test/${start}`)));
+  return group?.[0] ?? "gate";
+}
