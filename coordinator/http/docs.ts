@@ -36,6 +36,8 @@ const GROUPS = [
  * @param version Of this software.
  */
 export function docsRoutes(routes: readonly Route[], version: string): Route[] {
+  let text: string | undefined;
+  let html: string | undefined;
   const description: Route = {
     method: "GET",
     path: "/openapi.json",
@@ -43,7 +45,8 @@ export function docsRoutes(routes: readonly Route[], version: string): Route[] {
     forApps: true,
     summary: "This API reference as OpenAPI 3.1",
     answers: { 200: { description: "the document", types: ["application/json"] } },
-    handle: async (_request, reply) => reply.type("application/json; charset=utf-8").send(text),
+    handle: async (_request, reply) =>
+      reply.type("application/json; charset=utf-8").send((text ??= JSON.stringify(openApi(all, version)))),
   };
   const page: Route = {
     method: "GET",
@@ -56,11 +59,9 @@ export function docsRoutes(routes: readonly Route[], version: string): Route[] {
       reply
         .headers(PAGE_HEADERS)
         .type("text/html; charset=utf-8")
-        .send(html.replaceAll(ORIGIN, escaped(`${protocol}://${host}`))),
+        .send((html ??= pageOf(all, version)).replaceAll(ORIGIN, escaped(`${protocol}://${host}`))),
   };
   const all = [...routes, description, page];
-  const text = JSON.stringify(openApi(all, version));
-  const html = pageOf(all, version);
   return [description, page];
 }
 
