@@ -119,9 +119,12 @@ test("a write at any moment of a handover has a known outcome", async () => {
   onTestFinished(() => simulateBlockedGuestMs());
   // A client that has been refused once sends nothing more. So each writes once, a little later.
   const clients = await Promise.all(Array.from({ length: 30 }, () => connect("./data", PATIENT)));
+  // This one is never refused, so only the notice makes it release the holder.
+  await using idle = await connect("./data", PATIENT);
   for (let round = 0; round < (LONG ? 20 : 2); round++) {
     const key = `count ${round}`;
     await Promise.all(clients.map((kv) => kv.increment(key)));
+    await idle.put("idle", key);
     let isClosed = false;
     void holder.close().then(() => (isClosed = true));
     const failures: unknown[] = [];
