@@ -19,27 +19,32 @@ function exiting(): void {
   for (const record of running) record.end();
 }
 
+function crashesIn(directory: string): number {
+  try {
+    return Math.min(CRASHES_MIN, statSync(resolve(directory, STARTS_FILE), { throwIfNoEntry: false })?.size ?? 0);
+  } catch {
+    return 0;
+  }
+}
+
+/** Call it before this start is recorded. @param directory That of the table. */
+export function isCrashLoop(directory: string): boolean {
+  return crashesIn(directory) >= CRASHES_MIN;
+}
+
 export class StartRecord {
   readonly #path: string;
   readonly #ending: () => void;
-  #crashes = 0;
+  #crashes: number;
 
   /** Records a start in the table's directory. @param ending Also called at an exit without `close`. */
   constructor(directory: string, ending: () => void) {
     this.#ending = ending;
     this.#path = resolve(directory, STARTS_FILE);
-    try {
-      this.#crashes = Math.min(CRASHES_MIN, statSync(this.#path, { throwIfNoEntry: false })?.size ?? 0);
-    } catch {
-      // It counts as none.
-    }
+    this.#crashes = crashesIn(directory);
     this.#write(this.#crashes + 1);
     if (running.size === 0) process.on("exit", exiting);
     running.add(this);
-  }
-
-  get isCrashLoop(): boolean {
-    return this.#crashes >= CRASHES_MIN;
   }
 
   /** The whole table has been checked since the earlier starts. */
