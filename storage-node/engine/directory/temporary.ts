@@ -39,6 +39,7 @@ function discardingFiles(volume: string): FileLayer {
     names: () => Promise.resolve([]),
     read: (path) => Promise.reject(Object.assign(new Error(`${path} was discarded`), { code: "ENOENT" })),
     open: () => Promise.resolve(DISCARDED),
+    truncate: done,
     rename: done,
     remove: done,
     syncDirectory: done,

@@ -16,7 +16,7 @@ import {
   write,
   writeSync,
 } from "node:fs";
-import { readdir, readFile, stat, statfs } from "node:fs/promises";
+import { open as openHandle, readdir, readFile, stat, statfs } from "node:fs/promises";
 import { constants as osConstants } from "node:os";
 import { promisify } from "node:util";
 import { NO_SPACE_CODES, removeFile, renameFile, syncDirectory } from "../../../shared/process/file-system.ts";
@@ -46,6 +46,8 @@ export interface FileLayer {
   readonly readPart?: (path: string, offset: number, count: number) => Buffer;
   /** Opens a file for writing. `create` empties it, or creates it. */
   open(path: string, options: { readonly create: boolean }): Promise<DurableFile>;
+  /** Shortens a file, and follows no link. A power cut may undo it. */
+  truncate(path: string, bytes: number): Promise<void>;
   /** Atomic. Durable after `syncDirectory`. */
   rename(from: string, to: string): Promise<void>;
   /** Does nothing if there is no such file. */
@@ -125,6 +127,14 @@ export const realFiles: FileLayer = {
     if (create) createForOwner(path);
     const flags = constants.O_WRONLY | (create ? constants.O_CREAT | constants.O_TRUNC : 0) | (dsync ?? 0);
     return new RealFile(await openFile(path, flags, 0o600));
+  },
+  async truncate(path, bytes) {
+    const file = await openHandle(path, constants.O_WRONLY | constants.O_NOFOLLOW);
+    try {
+      await file.truncate(bytes);
+    } finally {
+      await file.close();
+    }
   },
   rename: renameFile,
   remove: removeFile,

@@ -12,9 +12,11 @@
 // After a failed fsync, Linux keeps the new bytes in the page cache and never writes them again.
 // The next process would read them, and the next power cut would remove them. So the tail of the
 // log, which is all that one write can have changed, is rewritten before the node relies on it.
+//
+// Each start begins a new segment, so it gives back the space that the older ones have not used.
 
 import { join } from "node:path";
-import type { FileLayer } from "./files.ts";
+import { type FileLayer, systemCode } from "./files.ts";
 import { isPreparing, type SegmentFile, segmentName, segmentNumber } from "./segments.ts";
 import { type BatchHeader, findEnd, findLaterBatch, HEADER_BYTES, readBatch } from "./format.ts";
 
@@ -36,7 +38,7 @@ export interface Recovered {
   readonly position: number;
   /** Highest segment number on disk. */
   readonly segment: number;
-  /** Segments that were replayed. */
+  /** Segments that were replayed, with the size that `settleLog` leaves them. */
   readonly used: readonly SegmentFile[];
   /** Size of the replayed batches, and their number of records. */
   readonly bytes: number;
@@ -50,6 +52,8 @@ export interface ReadLog extends Recovered {
   readonly tornBytes: readonly Buffer[];
   /** Files that have no batch of this log. */
   readonly needless: readonly string[];
+  /** Those of `used` whose files are longer. */
+  readonly oversized: readonly SegmentFile[];
   readonly end: LogEnd | undefined;
 }
 
@@ -67,12 +71,15 @@ interface RecoveryOptions {
 
 /** A long replay logs its progress this often. */
 const PROGRESS_INTERVAL_MS = 1_000;
+/** A cut within a block of the file system would rewrite that block. */
+const BLOCK_BYTES = 4096;
 
 /** Changes no file. */
 export async function readLog(options: RecoveryOptions): Promise<ReadLog> {
   const { files, directory, from, now } = options;
   const replay = new Replay(options);
   const used: SegmentFile[] = [];
+  const oversized: SegmentFile[] = [];
   const names = await files.names(directory);
   const numbers = segmentNumbers(names);
   const unapplied = numbers.filter((number) => number > from.applied);
@@ -80,8 +87,13 @@ export async function readLog(options: RecoveryOptions): Promise<ReadLog> {
   let loggedAt = now();
   for (const number of unapplied) {
     const bytes = await files.read(join(directory, segmentName(number)));
-    if (replay.segment(number, bytes)) used.push({ number, bytes: bytes.length });
-    else needless.push(segmentName(number)); // prepared, but never used
+    const usedBytes = replay.segment(number, bytes);
+    if (usedBytes === undefined) needless.push(segmentName(number));
+    else {
+      const segment = { number, bytes: keptBytes(usedBytes, bytes.length) };
+      used.push(segment);
+      if (segment.bytes < bytes.length) oversized.push(segment);
+    }
     if (now() - loggedAt < PROGRESS_INTERVAL_MS) continue;
     loggedAt = now();
     options.log(`replaying the log: ${used.length} of ${unapplied.length} segments, ${replay.records} records`);
@@ -97,8 +109,15 @@ export async function readLog(options: RecoveryOptions): Promise<ReadLog> {
     gaps: replay.gaps,
     tornBytes: replay.skipped.map(({ bytes }) => bytes),
     needless,
+    oversized,
     end: replay.end,
   };
+}
+
+/** A segment that is mostly full keeps its size, so that it can be recycled. */
+function keptBytes(usedBytes: number, fileBytes: number): number {
+  const bytes = Math.ceil(usedBytes / BLOCK_BYTES) * BLOCK_BYTES;
+  return bytes <= fileBytes / 2 ? bytes : fileBytes;
 }
 
 /** The end of the log in its last segment. */
@@ -112,11 +131,16 @@ interface LogEnd {
 
 /** Prepares a log without gaps for new writes. */
 export async function settleLog(
-  { needless, end, tailCut }: ReadLog,
+  { needless, oversized, end, tailCut }: ReadLog,
   { files, directory, log }: Pick<RecoveryOptions, "files" | "directory" | "log">,
 ): Promise<void> {
   // Before the first write, because the disk may be full.
   for (const name of needless) await files.remove(join(directory, name));
+  for (const { number, bytes } of oversized) {
+    await files.truncate(join(directory, segmentName(number)), bytes).catch((error: unknown) => {
+      if (systemCode(error) === undefined) throw error; // otherwise the next checkpoint frees it
+    });
+  }
   if (!end) return;
   if (tailCut)
     log(
@@ -161,23 +185,25 @@ class Replay {
     return this.position - this.#options.from.position;
   }
 
-  /** @returns false if the segment was never used */
-  segment(number: number, bytes: Buffer): boolean {
+  /** @returns the bytes in use, which are all if it is damaged. Undefined if it was only prepared */
+  segment(number: number, bytes: Buffer): number | undefined {
     let [last, offset] = [0, 0];
+    let isDamaged = false;
     for (;;) {
       const found = readBatch(bytes, offset, number);
-      if (found.kind === "end" && offset === 0) return false;
+      if (found.kind === "end" && offset === 0) return undefined;
       if (found.kind === "batch") {
         this.#take(found.header, found.payload);
         [last, offset] = [offset, found.next];
         continue;
       }
+      isDamaged ||= found.kind === "bad";
       const later = found.kind === "bad" ? this.#skip(number, bytes, offset) : undefined;
       if (later === undefined) break;
       offset = later;
     }
     this.end = { segment: number, offset: last, bytes: bytes.subarray(last, offset + HEADER_BYTES) };
-    return true;
+    return isDamaged ? bytes.length : offset + HEADER_BYTES;
   }
 
   #take(header: BatchHeader, payload: Buffer): void {

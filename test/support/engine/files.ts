@@ -15,7 +15,7 @@ import { seededRandom } from "../random.ts";
 const SECTOR = 512;
 const PAGE = 4096;
 
-export type FileOperation = "write" | "open" | "rename" | "remove" | "syncDirectory" | "read" | "names";
+export type FileOperation = "write" | "open" | "truncate" | "rename" | "remove" | "syncDirectory" | "read" | "names";
 
 /** The content of a file, which all of its names share. */
 interface Contents {
@@ -213,6 +213,14 @@ export class SimulatedFiles implements FileLayer {
     this.free -= Math.max(0, longer);
     overwrite(contents, bytes, offset);
     for (const page of pagesOf(offset, bytes)) contents.stale.delete(page);
+  }
+
+  async truncate(path: string, bytes: number): Promise<void> {
+    await this.#step("truncate", path);
+    const contents = this.#names.get(path);
+    if (!contents) throw systemError("ENOENT");
+    this.free += contents.bytes.length - bytes;
+    contents.bytes = contents.bytes.subarray(0, bytes);
   }
 
   async rename(from: string, to: string): Promise<void> {
