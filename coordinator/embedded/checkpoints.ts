@@ -7,6 +7,8 @@ import type { NodeServer } from "../../storage-node/server.ts";
 
 /** Each `open` adds a file to the log, however little is written. Only a checkpoint deletes it. */
 const LOG_FILES_MAX = 8;
+/** Several runs in a row have ended before their checkpoint, so `open` waits for one. */
+export const LOG_FILES_OVERDUE = 2 * LOG_FILES_MAX;
 /** Replaying so many records takes about 10 ms. */
 const RESTING_RECORDS_MAX = 5_000;
 /** The next `open` can only give back the space of deletes that have reached the table. */
@@ -14,19 +16,6 @@ const RESTING_DELETED_BYTES_MAX = 4 * 1024 * 1024;
 const IDLE_CHECK_MS = 5_000;
 /** Between two checks. An idle application still renews its locks. */
 const IDLE_RECORDS_MAX = 100;
-
-/** Whether several holders in a row have left before their checkpoint had ended. */
-export function isCheckpointOverdue(engine: NodeServer["engine"]): boolean {
-  return engine.logFiles >= 2 * LOG_FILES_MAX;
-}
-
-/**
- * A checkpoint waits for the daily check, and a program that calls `process.exit` may never finish
- * that. So if a run has missed its checkpoint, the next start waits for the check.
- */
-export function mayDeferCheck(logFiles: number): boolean {
-  return logFiles < LOG_FILES_MAX;
-}
 
 /** @returns the timer, which the caller has to clear */
 export function keepLogShort(engine: NodeServer["engine"], failed: (error: unknown) => void): NodeJS.Timeout {

@@ -71,6 +71,10 @@ export class BackgroundTask {
     this.#end();
   }
 
+  get isStopped(): boolean {
+    return this.#stopped;
+  }
+
   get #hasWork(): boolean {
     return !this.#stopped && this.#task.isPending();
   }

@@ -4,6 +4,7 @@
 // immutable at exactly that point, so once it is in the table, the older segments can be deleted.
 
 import { monotonicMs } from "../../shared/process/clock.ts";
+import { within } from "../../shared/process/timers.ts";
 import { cloneControlState } from "./control-state.ts";
 import type { EngineParts } from "./directory/data-directory.ts";
 import type { DiskSpace } from "./directory/disk-space.ts";
@@ -17,6 +18,10 @@ import type { DurableBatch, Wal } from "./wal/wal.ts";
  * one. This is less than the head start in `DiskEngine.accepts`, so a purge alone refuses no write.
  */
 const MARKERS_SHARE = 1 / 8;
+/** How often a caller that waits for a checkpoint checks whether it is stalled. */
+const POLL_MS = 20;
+/** What a start with a long log spends on the check of a large table that is distrusted. */
+const START_CHECK_MS = 1_000;
 
 interface ScheduleOptions {
   readonly parts: EngineParts;
@@ -42,6 +47,8 @@ export class CheckpointSchedule {
   readonly #options: ScheduleOptions;
   readonly #checkpoint: Checkpoint;
   #lastSegment: number;
+  /** While the start waits, a checkpoint has no clients to pause for. */
+  #holdsStart = false;
 
   constructor(options: ScheduleOptions) {
     const { parts, space, committed } = options;
@@ -56,7 +63,7 @@ export class CheckpointSchedule {
       summaries,
       space,
       limits,
-      backlog: () => this.#backlog,
+      backlog: () => (this.#holdsStart ? 1 : this.#backlog),
       now: monotonicMs,
       ...(committed ? { committed } : {}),
     });
@@ -101,9 +108,24 @@ export class CheckpointSchedule {
   /** Resolves when the checkpoint that is requested or running has ended, or cannot. */
   async settled(): Promise<void> {
     const { isOpen, space, parts, wal } = this.#options;
-    const mayWait = (): boolean => isOpen() && space.admission === "puts" && !parts.table.scrub.findings.isFrozen;
-    while (mayWait() && this.wantsSegment) await wal.idle();
-    if (mayWait()) await this.running;
+    const mayWait = (): boolean => isOpen() && !parts.table.isFrozen && !space.stopsTable;
+    while (mayWait() && this.wantsSegment && !space.stopsLog) await within(wal.idle(), POLL_MS);
+    const { running } = this;
+    if (running) while (mayWait() && this.running === running) await within(running, POLL_MS);
+  }
+
+  /**
+   * Runs a checkpoint before the first write, if it can. That needs no further segment, for which
+   * a nearly full disk may have no room.
+   */
+  async runAtStart(): Promise<void> {
+    const { table } = this.#options.parts;
+    await table.scrub.trusted(START_CHECK_MS);
+    if (table.isFrozen) return;
+    this.#holdsStart = true;
+    this.request();
+    await this.settled();
+    this.#holdsStart = false;
   }
 
   /** Ends the running checkpoint before its next transaction. */

@@ -25,6 +25,8 @@ export interface StartFacts {
   readonly isCrashLoop: boolean;
   /** Clients of a shared store are waiting. */
   readonly isTakeover: boolean;
+  /** Whether the start waits for a checkpoint. */
+  readonly needsCheckpoint: boolean;
   /** Whether reads may check their own slots. */
   readonly mayDefer: boolean;
 }
@@ -41,6 +43,7 @@ export function passFor(facts: StartFacts): PassKind {
   const isDistrusted = distrusts(interrupted) || (facts.isCrashLoop && !isEmpty);
   if (isSmall) {
     if (facts.looksDamaged || mayBeCut) return "beforeOpen";
+    if (facts.needsCheckpoint && (isDue || isDistrusted)) return "beforeOpen";
     if (isDue && !isTakeover) return facts.mayDefer ? "beforeReads" : "beforeOpen";
     // A takeover begins no daily check, but it continues one.
     if (isDue && facts.mayDefer && distrusts(interrupted)) return "beforeReads";

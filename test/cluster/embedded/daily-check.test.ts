@@ -7,10 +7,10 @@ import { compactDirectory } from "../../../storage-node/engine/directory/offline
 import { DiskEngine } from "../../../storage-node/engine/disk-engine.ts";
 import { TableCheck } from "../../../storage-node/engine/table/check.ts";
 import { textOf } from "../../coordinator/embedded/folders.ts";
-import { longTest } from "../../support/long.ts";
+import { variants } from "../../support/long.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
-import { runApplication } from "./applications.ts";
+import { runApplication, startApplication } from "./applications.ts";
 import { flipBitIn } from "../../support/engine/table-damage.ts";
 
 useOwnFolders();
@@ -74,12 +74,21 @@ test("a program that ends without close finishes the check, and the checkpoint t
   expect([hasChecked(), logFiles() < 4]).toEqual([true, true]);
 });
 
-longTest("if programs exit before the check has ended, a start waits for it before the log is long", async () => {
-  await fillTable();
-  for (;;) {
-    await runBriefly("process.exit();");
-    if (hasChecked()) break;
-    expect(logFiles()).toBeLessThan(12);
-    makeCheckDue();
-  }
-});
+const KILL = 'process.kill(process.pid, "SIGKILL");';
+
+test.each(variants([KILL], [KILL, "process.exit();"]))(
+  "if programs end before their check and their checkpoint, a start waits for both: %s",
+  async (ending) => {
+    await fillTable();
+    let runs = 0;
+    for (let before = 0; logFiles() >= before; runs++) {
+      before = logFiles();
+      expect(before).toBeLessThan(19);
+      await startApplication(`await (await open()).increment("runs"); ${ending}`).ended;
+      if (logFiles() < before) expect(hasChecked()).toBe(true);
+      makeCheckDue();
+    }
+    await using kv = await opened();
+    expect(await textOf(kv, "runs")).toBe(String(runs));
+  },
+);

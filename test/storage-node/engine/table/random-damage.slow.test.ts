@@ -142,7 +142,7 @@ async function openScrubbed(directory: string, inBackground: boolean): Promise<D
 
 /** No answer may be wrong before the daily check has come to its slot. */
 async function openWithDailyCheck(directory: string, registers: readonly Register[]): Promise<DiskHarness> {
-  const harness = await DiskHarness.open({ directory, limits: LIMITS, mayDeferCheck: () => true });
+  const harness = await DiskHarness.open({ directory, limits: LIMITS, mayDeferCheck: true });
   harnesses.push(harness);
   readAll(harness.engine, registers);
   await harness.engine.dailyCheck();

@@ -10,6 +10,7 @@ const FLAGS = {
   mayBeCut: false,
   isCrashLoop: false,
   isTakeover: false,
+  needsCheckpoint: false,
   mayDefer: true,
 };
 
@@ -48,6 +49,10 @@ test("a small table that looks damaged is checked before it opens", () => {
 test("in a crash loop, no checkpoint precedes the check", () => {
   const passes = passesIf((facts) => (facts.isCrashLoop && !facts.isEmpty) || facts.interrupted === "beforeWrites");
   expect(passes).toEqual(["beforeOpen", "beforeReads", "beforeWrites"]);
+});
+
+test("the check of a small table never holds up the checkpoint of a start", () => {
+  expect(passesIf((facts) => facts.isSmall && facts.needsCheckpoint)).toEqual(["beforeOpen", "hurried", "weekly"]);
 });
 
 test("a restart never slows a pass down", () => {

@@ -67,7 +67,7 @@ test("during the daily check, keys are read, expire and are purged without LMDB,
   const reads = (["body", "page", "keys", "indexPage"] as const).map((name) => vi.spyOn(Table.prototype, name));
   onTestFinished(() => void vi.restoreAllMocks());
   for (const isTakeover of [false, true]) {
-    harness = await DiskHarness.open({ directory, mayDeferCheck: () => true, isTakeover });
+    harness = await DiskHarness.open({ directory, mayDeferCheck: true, isTakeover });
     expect(harness.engine.list(100, undefined, 9).map(({ key }) => key)).toEqual(["a", "brief", "gone"]);
     expect(harness.engine.expired(100, 9, 9).map(({ key }) => key)).toEqual(["brief"]);
     for (const read of reads) expect(read).not.toHaveBeenCalled();
@@ -89,7 +89,7 @@ test("a key whose name is damaged does not look absent while the daily check is 
   await harness.close();
   letPass(1.1);
   flipBitIn(harness.directory, "the only key");
-  harness = await DiskHarness.open({ directory: harness.directory, mayDeferCheck: () => true });
+  harness = await DiskHarness.open({ directory: harness.directory, mayDeferCheck: true });
   expect(harness.engine.damage).toBeUndefined();
   expect(() => harness.engine.read(3_000, "the only key")).toThrow(expect.objectContaining({ code: "DAMAGED" }));
 });
