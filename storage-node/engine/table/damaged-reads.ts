@@ -68,6 +68,14 @@ export class DamagedReads {
     return places;
   }
 
+  /** Whether the registers just before and after a slot can be reached and read. */
+  hasSoundNeighbours(slot: number): boolean {
+    return [{ to: slotKey(slot), reverse: true }, { from: slotKey(slot + 1) }].every((range) => {
+      const [nearest] = this.#snapshot().walk("registers", range);
+      return !nearest || (!isHole(nearest) && nearest.value() !== undefined);
+    });
+  }
+
   #has(slot: number, kind: "keys" | "slot"): boolean {
     const { findings } = this.#scrub;
     return [...findings.in(slot), ...findings.in(undefined)].some((damage) => damage.kind === kind);

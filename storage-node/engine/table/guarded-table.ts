@@ -1,4 +1,4 @@
-// The table as the engine uses it: LMDB wherever no damage is known, and our own reader
+// The table as the engine uses it: LMDB in the slots that the scrub trusts, and our own reader
 // (damaged-reads.ts) elsewhere. A read that LMDB cannot answer makes its slot a suspect for the
 // scrub, and is repeated with that reader.
 //
@@ -77,6 +77,8 @@ export class GuardedTable {
   readonly #index = new RemovableIndex((start, end, limit) =>
     (this.#lmdb && !this.isFrozen ? this.#lmdb : this.#reads).indexPage(start, end, limit),
   );
+  /** Of a distrusted table: the slots that LMDB may list. */
+  readonly #listable = new Set<number>();
   /** Undefined before `connect`. It stays so if the table is frozen by then. */
   #lmdb: Table | undefined;
   #snapshot: Snapshot | undefined;
@@ -253,15 +255,22 @@ export class GuardedTable {
   }
 
   #lmdbFor(slot: number): Table | undefined {
-    const { scrub } = this;
-    return scrub.isFrozen || (!scrub.findings.isEmpty && scrub.findings.in(slot).length > 0) ? undefined : this.#lmdb;
+    return this.scrub.trusts(slot) ? this.#lmdb : undefined;
   }
 
-  /** Undefined if LMDB must not be asked, or has failed. */
+  /** LMDB's cursor steps onto the registers beside a slot, whose pages may not be checked yet. */
+  #mayList(slot: number): boolean {
+    if (!this.isFrozen || this.#listable.has(slot)) return true;
+    if (this.#reads.hasSoundNeighbours(slot)) this.#listable.add(slot);
+    return this.#listable.has(slot);
+  }
+
+  /** For a range of keys. Undefined if LMDB must not be asked, or has failed. */
   #withLmdb<Found>(slot: number, read: (lmdb: Table) => Found): Found | undefined {
     const lmdb = this.#lmdbFor(slot);
+    if (!lmdb || !this.#mayList(slot)) return undefined;
     try {
-      return lmdb && read(lmdb);
+      return read(lmdb);
     } catch {
       this.scrub.suspect(slot);
       return undefined;
@@ -386,6 +395,7 @@ export class GuardedTable {
     } finally {
       this.isCommitting = false;
       this.#snapshot = this.#runs = undefined;
+      this.#listable.clear();
     }
     lmdb.refresh();
     this.#index.changed();

@@ -144,7 +144,12 @@ async function openScrubbed(directory: string, inBackground: boolean): Promise<D
 async function openWithDailyCheck(directory: string, registers: readonly Register[]): Promise<DiskHarness> {
   const harness = await DiskHarness.open({ directory, limits: LIMITS, mayDeferCheck: true });
   harnesses.push(harness);
-  readAll(harness.engine, registers);
+  // Slot by slot, so that LMDB lists checked slots beside damage that is still unknown.
+  for (const slot of new Set(registers.map(([each]) => each)))
+    readAll(
+      harness.engine,
+      registers.filter(([each]) => each === slot),
+    );
   await harness.engine.dailyCheck();
   await until("the scrub", () => harness.engine.scrubbedSlots === SLOTS);
   return harness;

@@ -14,6 +14,7 @@ import { LONG } from "../../../support/long.ts";
 import { until } from "../../../support/polling.ts";
 import { seededRandom } from "../../../support/random.ts";
 import { SEED } from "../../../support/seed.ts";
+import { TableCheck } from "../../../../storage-node/engine/table/check.ts";
 import { Table } from "../../../../storage-node/engine/table/table.ts";
 import { GuardedTable } from "../../../../storage-node/engine/table/guarded-table.ts";
 
@@ -55,7 +56,7 @@ test("a start checks a small table, unless a scrub has finished within a day", a
   expect(harness.engine.damage).toMatchObject({ slots: [4_000], text: 'the key "b" fails its checksum' });
 });
 
-test("during the daily check, keys are read, expire and are purged without LMDB, also after a takeover", async () => {
+test("during the daily check, LMDB reads a slot only after its check, also after a takeover", async () => {
   await scrubbed();
   await harness.reopen();
   const records = [write("brief", { ...value(3), expiresAt: 5 }, 100), write("gone", value(4, null), 100)];
@@ -69,8 +70,10 @@ test("during the daily check, keys are read, expire and are purged without LMDB,
   for (const isTakeover of [false, true]) {
     harness = await DiskHarness.open({ directory, mayDeferCheck: true, isTakeover });
     expect(harness.engine.list(100, undefined, 9).map(({ key }) => key)).toEqual(["a", "brief", "gone"]);
-    expect(harness.engine.expired(100, 9, 9).map(({ key }) => key)).toEqual(["brief"]);
     for (const read of reads) expect(read).not.toHaveBeenCalled();
+    expect(harness.engine.expired(100, 9, 9).map(({ key }) => key)).toEqual(["brief"]);
+    expect(reads.map(({ mock }) => mock.calls.length > 0)).toEqual([true, false, false, false]);
+    vi.clearAllMocks();
     await harness.crash();
   }
   await harness.reopen();
@@ -168,6 +171,57 @@ test("an intact table is checked once after two kills, and then takes checkpoint
   await harness.close();
   expect(existsSync(startsFile())).toBe(false);
 });
+
+/** Lets no pass get beyond this slot. */
+function holdPassAt(held: number): void {
+  const check = Reflect.get(TableCheck.prototype, "slot");
+  vi.spyOn(TableCheck.prototype, "slot").mockImplementation(function* (this: TableCheck, slot, cursor) {
+    if (slot === held) for (;;) yield;
+    return yield* check.call(this, slot, cursor);
+  });
+  onTestFinished(() => void vi.restoreAllMocks());
+}
+
+test("after two kills, LMDB reads the slots that this run has checked, and no others", async () => {
+  await scrubbed(LARGE);
+  await killedRun();
+  await killedRun();
+  holdPassAt(200);
+  const reads = (["body", "page"] as const).map((name) => vi.spyOn(Table.prototype, name));
+  for (const checkedNow of [[100], []]) {
+    await harness.reopen();
+    const { engine } = harness;
+    await until("the first slots", () => engine.scrubbedSlots === 200);
+    vi.clearAllMocks();
+    expect([engine.read(100, "a")?.value, engine.read(4_000, "b")?.value]).toEqual(["early", "later"]);
+    expect([100, 4_000].flatMap((slot) => engine.list(slot, undefined, 1)).map(({ key }) => key)).toEqual(["a", "b"]);
+    for (const { mock } of reads) expect(mock.calls.map(([slot]) => slot)).toEqual(checkedNow);
+    await harness.crash();
+  }
+});
+
+test.each([false, true])(
+  "listing a checked slot leads LMDB into no damaged neighbour (reverse: %s)",
+  async (reverse) => {
+    const slots = Array.from({ length: 100 }, (_, slot) => 2 * slot);
+    harness = await DiskHarness.open();
+    const records = slots.map((slot) => write("key", value(1, `in slot ${slot}.`.padEnd(800)), slot));
+    await harness.settled(harness.engine.append(records));
+    await harness.compact();
+    await harness.close();
+    zeroPageOf(harness.directory, "in slot 100.");
+    harness = await DiskHarness.open({ directory: harness.directory, mayDeferCheck: true });
+    const page = vi.spyOn(Table.prototype, "page");
+    onTestFinished(() => page.mockRestore());
+    expect(() => {
+      for (const slot of reverse ? slots.toReversed() : slots) {
+        expect(harness.engine.read(slot, "key")).toBeDefined();
+        expect(harness.engine.scan(slot, { from: "", reverse, leavesOut: [0, 0] }, 9).entries).toHaveLength(1);
+      }
+    }).toThrow("damaged on disk");
+    expect(new Set(page.mock.results.map(({ type }) => type))).toEqual(new Set(["return"]));
+  },
+);
 
 test("an engine can be abandoned while a checkpoint waits for its frozen table", async () => {
   await scrubbed({ ...LARGE, spaceRetryMs: 10 });
