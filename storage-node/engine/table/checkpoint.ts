@@ -8,6 +8,7 @@
 // ahead if it will be done long before the next memtable is full.
 //
 // If the disk is full or the table is frozen, the checkpoint waits: log and memory have everything.
+// A transaction that LMDB refuses is retried once, after a scrub.
 // Any other failure stops the node (N10).
 
 import { assert } from "../../../shared/assert.ts";
@@ -22,7 +23,7 @@ import type { Entry } from "../memtable/register-row.ts";
 import type { RegisterStore } from "../register-store.ts";
 import { addContribution, emptySummary, type MutableSummary } from "../slot-summary.ts";
 import { NEVER, type TableMeta, writeTableKey, writeTableValue } from "./format.ts";
-import type { GuardedTable } from "./guarded-table.ts";
+import { type GuardedTable, isRefusedTransaction } from "./guarded-table.ts";
 import type { TableChange, TableCommit } from "./table.ts";
 
 /** LMDB copies whole pages, so a transaction needs at least this multiple of its records' size. */
@@ -268,12 +269,21 @@ export class Checkpoint {
   async #commit(commit: TableCommit): Promise<void> {
     const { table, space, limits, committed } = this.#options;
     const startedAt = monotonicMs();
+    let wasRefused = false;
     for (;;) {
       if (this.#stopped) throw new CheckpointStopped("the engine is closing");
       try {
         if (await table.commit(commit)) break;
         await space.retryLater();
       } catch (error) {
+        if (isRefusedTransaction(error)) {
+          const text = `LMDB has refused a transaction (${error.message})`;
+          // A table that takes no checkpoint has to be replaced, whatever the cause is.
+          if (wasRefused) table.scrub.add({ kind: "structure", text: `${text}, also after a scrub` });
+          else table.scrub.distrust(text);
+          wasRefused = true;
+          continue;
+        }
         const needed = PAGES_FACTOR * limits.transactionBytesMax;
         if (!(await space.isCauseOf(error, needed))) throw error;
         space.diskWasFull("table");

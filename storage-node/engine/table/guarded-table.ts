@@ -53,7 +53,13 @@ export interface StoredState {
 }
 
 /** LMDB's own codes for a page that is missing or of the wrong kind, and for what follows. */
-const CORRUPTION_CODES: readonly unknown[] = [-30_797, -30_796, -30_782, -30_779];
+const CORRUPTION_CODES: readonly unknown[] = [-30_797, -30_796, -30_779];
+const MDB_BAD_TXN = -30_782;
+
+/** It can follow from damage, but lmdb-js has also raised it on intact files. */
+export function isRefusedTransaction(error: unknown): error is Error {
+  return (error as { code?: unknown } | null)?.code === MDB_BAD_TXN;
+}
 
 function decodeCopy(bytes: Buffer): TableMeta | undefined {
   return checksumOf(bytes) === undefined ? undefined : decodeMeta(bytes);
