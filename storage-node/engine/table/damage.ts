@@ -67,6 +67,12 @@ export class Findings {
     return this.#isFrozen;
   }
 
+  /** Avoids `all`, which is sorted again after each of up to 4,096 damaged slots. */
+  every(applies: (damage: Damage) => boolean): boolean {
+    for (const found of this.#bySlot.values()) if (!found.every(applies)) return false;
+    return true;
+  }
+
   in(slot: number | undefined): readonly Damage[] {
     return this.#bySlot.get(slot) ?? [];
   }
