@@ -51,6 +51,11 @@ longTest("a store that runs for a minute a day does not grow, nor does its backu
   await expectNoAgeing({ minutes: 48, isShortLived: true, jumpMs: DAY_MS, keepMs: 3 * DAY_MS, port });
 });
 
+longTest("a store does not grow in crash loops", async () => {
+  const shortRuns = Number(process.env["RUNS"] ?? 64) / 4;
+  await expectNoAgeing({ minutes: 32, isShortLived: true, jumpMs: DAY_MS, shortRuns });
+});
+
 longTest("three nodes and their backup do not grow, with bursts and jumps", async () => {
   await expectNoAgeing({ minutes: 80, nodes: 3, burstJobs: 1_000, jumpMs: MONTH_MS, keepMs: 7 * DAY_MS });
 });

@@ -2,7 +2,9 @@
 // prints a `Sample` for each minute of its fast clock. It ends with 1 as soon as the data is wrong.
 import { advanceDate, monotonicMs } from "./fast-clock.mjs";
 import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
 import fs from "node:fs";
+import { fileURLToPath } from "node:url";
 import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 // Not through the package's bundle, which the fast clock and the small limits do not reach.
@@ -30,6 +32,8 @@ const CHECK_EVERY_MINUTES = 4;
 const VOLUME_BYTES = 16 * 1024 * 1024;
 const PATIENT = { timeoutMs: 60_000 };
 const BACKUPS = "backups";
+const SHORT_RUN = fileURLToPath(new URL("short-run.mjs", import.meta.url));
+const ENDINGS = ["exit", "throw", "SIGTERM", "SIGKILL"];
 const REFERENCE_ROWS = Array.from({ length: 50 }, (_, index) => [`key:${index}`, { index, text: "reference" }]);
 
 // The nodes, and what can be measured at them.
@@ -131,6 +135,7 @@ async function start() {
   const cluster = plan.nodes === undefined ? undefined : await startCluster({ nodes: plan.nodes });
   const kv = await (cluster ? connect(cluster.addresses, PATIENT) : open("data", { ...PATIENT, port: plan.port }));
   const application = new Application(kv, model, random);
+  await application.prepare();
   const stopFollower = plan.keepMs === undefined ? undefined : follow(cluster?.addresses ?? [`127.0.0.1:${plan.port}`]);
   const stop = async () => {
     await application.close();
@@ -142,6 +147,22 @@ async function start() {
     await cluster?.close();
   };
   return { application, stop };
+}
+
+/** @param {number} runs @returns {import("./oracle.ts").CrashLoop} */
+function crashLoop(runs) {
+  const most = { bytes: 0, logFiles: 0 };
+  for (let run = 0; run < runs; run++) {
+    const ending = ENDINGS[Math.floor(random() * ENDINGS.length)];
+    const startedAt = performance.now();
+    spawnSync(process.execPath, [SHORT_RUN, ending, String(Date.now())], { env: { ...process.env, NODE_OPTIONS: "" } });
+    advanceDate(performance.now() - startedAt);
+    model.shortRuns++;
+    const logFiles = fs.readdirSync("data/up/A").filter((name) => name.startsWith("log-")).length;
+    most.logFiles = Math.max(most.logFiles, logFiles);
+    most.bytes = Math.max(most.bytes, bytesIn("data"));
+  }
+  return most;
 }
 
 /** @param {Application} application @returns {Promise<number>} the median of `referenceMs` */
@@ -164,6 +185,7 @@ const heapBytesOfCode = heapBytes();
 let running;
 
 for (let minute = 0; minute < plan.minutes; minute++) {
+  const crashes = plan.shortRuns !== undefined && minute % quarter === 2 ? crashLoop(plan.shortRuns) : undefined;
   const [cpuBefore, stepsBefore] = [cpuMs(), model.steps];
   // Each quarter has the same events, so that they can be compared.
   if (plan.jumpMs !== undefined && (plan.isShortLived || minute % quarter === 0)) {
@@ -180,7 +202,7 @@ for (let minute = 0; minute < plan.minutes; minute++) {
     referenceMs: reference,
   };
   const isChecked = (minute + 1) % CHECK_EVERY_MINUTES === 0;
-  await printSample({ ...work, heapBytes: isChecked ? heapBytes() - heapBytesOfCode : undefined });
+  await printSample({ ...work, crashes, heapBytes: isChecked ? heapBytes() - heapBytesOfCode : undefined });
   if (isChecked) await application.check();
   const isLast = minute === plan.minutes - 1;
   if (!isLast && !plan.isShortLived) continue;

@@ -8,6 +8,8 @@ const GROWTH_MAX = 1.25;
 const TOMBSTONE_MINUTES_MAX = 25;
 /** If the grace period passes between two runs, it only takes a few starts to notice that. */
 const TOMBSTONE_RUNS_MAX = 5;
+/** For a small store with the real limits, however long its crash loop is. */
+const CRASH_LOOP_MAX: CrashLoop = { bytes: 64 * 1024 * 1024, logFiles: 20 };
 const DAY_MS = 24 * 3_600_000;
 
 /** What life.mjs does. */
@@ -19,6 +21,8 @@ export interface Plan {
   readonly nodes?: number;
   /** Whether it closes the store after each minute. */
   readonly isShortLived?: boolean;
+  /** With `isShortLived`: how many processes in a row end without `close`, in each quarter. */
+  readonly shortRuns?: number;
   /** How far the date jumps: between short runs, or else between quarters. */
   readonly jumpMs?: number;
   /** The size of a burst in each quarter. */
@@ -27,6 +31,12 @@ export interface Plan {
   readonly keepMs?: number;
   /** Where `open` listens for the follower. */
   readonly port?: number;
+}
+
+/** The most that a run of a crash loop has left on the disk. */
+export interface CrashLoop {
+  readonly bytes: number;
+  readonly logFiles: number;
 }
 
 /** The work of one minute, and the state at its end. Of several nodes, the highest counts. */
@@ -46,15 +56,17 @@ export interface Sample {
   readonly backupBytes: number;
   /** Of the oldest file. */
   readonly backupAgeMs: number;
+  readonly crashes?: CrashLoop;
 }
 
+type Figure = Exclude<keyof Sample, "crashes">;
 type Measure = (samples: readonly Sample[]) => number;
 
-function peak(name: keyof Sample): Measure {
+function peak(name: Figure): Measure {
   return (samples) => Math.max(...samples.map((sample) => sample[name] ?? 0));
 }
 
-function sum(name: keyof Sample): Measure {
+function sum(name: Figure): Measure {
   return (samples) => samples.reduce((total, sample) => total + (sample[name] ?? 0), 0);
 }
 
@@ -101,6 +113,10 @@ export function signsOfAge(plan: Plan, samples: readonly Sample[]): string[] {
       return tombstones > deletes && text;
     }),
     ...first(({ overdueKeys }, minute) => overdueKeys > 0 && `minute ${minute}: ${overdueKeys} keys expire late`),
+    ...first(({ crashes: { bytes, logFiles } = { bytes: 0, logFiles: 0 } }, minute) => {
+      const text = `minute ${minute}: a crash loop has left ${bytes} bytes, and ${logFiles} files of the log`;
+      return (bytes > CRASH_LOOP_MAX.bytes || logFiles > CRASH_LOOP_MAX.logFiles) && text;
+    }),
     ...first(({ backupAgeMs }, minute) => {
       const text = `minute ${minute}: the backup has a file that is ${Math.floor(backupAgeMs / DAY_MS)} days old`;
       return backupAgeMs > backupAgeMsMax && text;

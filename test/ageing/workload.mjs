@@ -1,7 +1,8 @@
 // The generator: an application whose live data has a constant size, and a model of that data.
 //
 // Each step finishes a job, so the queue's partition is never idle for a second. Beside it, a
-// stream and sessions expire, and values are replaced with other sizes, or deleted.
+// stream and sessions expire, and values are replaced with other sizes, or deleted. The records of a
+// collection move through the groups of an index, and are replaced, too.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { Queue, Worker } from "bullmq";
@@ -18,11 +19,20 @@ const VALUE_BITS_MAX = 15;
 const VALUES_BYTES = 400_000;
 const JOB_OPTIONS = { removeOnComplete: true };
 const BURST_BATCH = 500;
+const ORDERS = 30;
+const ORDER_OPTIONS = {
+  schema: { "~standard": { version: 1, vendor: "test", validate: (value) => ({ value }) } },
+  unique: { number: ["number"] },
+  indexes: { route: { by: ["truck"], sort: ["number"] } },
+};
 
 /** What the store has confirmed. It outlives the runs of the application. */
 export class Model {
   steps = 0;
   messages = 0;
+  shortRuns = 0;
+  /** The oldest first. @type {{id: string, number: number, truck: string}[]} */
+  orders = [];
   /** The oldest first. @type {Map<string, string>} */
   values = new Map();
   /** When each expires, the oldest first. @type {Map<string, number>} */
@@ -39,6 +49,7 @@ export class Model {
     for (const key of keysIn("session:")) assert.ok(this.sessions.has(key), `${key} has outlived its TTL`);
     for (const [key, expiresAt] of this.sessions)
       assert.ok(found.has(key) || expiresAt < Date.now() + EXPIRY_TOLERANCE_MS, `${key} is missing`);
+    assert.equal(Number(found.get("short runs") ?? 0), this.shortRuns);
     assert.equal(found.get("feed~head"), String(this.messages));
     assert.deepEqual(
       keysIn("bull:").filter((key) => key.includes("~job/")),
@@ -62,6 +73,7 @@ export class Application {
   #mail;
   #stream;
   #reader;
+  #orders;
 
   /** @param {import("holdfast").KvClient} kv @param {Model} model @param {() => number} random */
   constructor(kv, model, random) {
@@ -71,6 +83,11 @@ export class Application {
     this.#mail = this.#queue("mail", 1);
     this.#stream = kv.stream("feed", { ttlMs: STREAM_TTL_MS });
     this.#reader = this.#stream.read({ after: model.messages })[Symbol.asyncIterator]();
+    this.#orders = kv.collection("orders", ORDER_OPTIONS);
+  }
+
+  async prepare() {
+    await this.#orders.prepare();
   }
 
   async step() {
@@ -80,6 +97,7 @@ export class Application {
       step % 2 === 1 && this.#logIn(step),
       step % 4 === 0 && this.#addMessage(step),
       step % 4 === 2 && this.#changeValue(step),
+      step % 8 === 3 && this.#changeOrders(step),
     ]);
   }
 
@@ -103,6 +121,11 @@ export class Application {
 
   async check() {
     await this.#model.check(this.#entries());
+    for (const order of this.#model.orders) {
+      assert.deepEqual(await this.#orders.find("number", { number: order.number }), order);
+      assert.deepEqual((await this.#orders.list("route", { truck: order.truck })).items, [order]);
+    }
+    assert.equal(await this.#orders.count("route", { truck: "none" }), 0);
   }
 
   async close() {
@@ -138,6 +161,15 @@ export class Application {
     await this.#kv.put(key, "cart ".repeat(40), { ttlMs: SESSION_TTL_MS });
     this.#model.sessions.set(key, Date.now() + SESSION_TTL_MS);
     this.#model.forgetExpired();
+  }
+
+  /** Each order gets a new group, so a group that leaves something behind is noticed. */
+  async #changeOrders(number) {
+    const { orders } = this.#model;
+    const { id } = await this.#orders.insert({ number, truck: "none" });
+    const truck = `truck ${number}`;
+    await this.#orders.update(id, { truck });
+    if (orders.push({ id, number, truck }) > ORDERS) await this.#orders.delete(orders.shift().id);
   }
 
   /** One in four replaces the oldest key with a new one, so a key that returns is noticed. */
