@@ -4,7 +4,10 @@
 //   new node:  incoming → (copies the data) → copied → install → member
 //   old node:  member → seal → drop → none
 //
-// Each step is one durable record. One message covers many slots. Each slot accepts the step or
+// A node that leaves a slot may keep a stale copy (M6). It has the role none, so it answers
+// nothing, and is marked as `copied`.
+//
+// Each step is one durable batch. One message covers many slots. Each slot accepts the step or
 // refuses it with an error code.
 
 import { unreachable } from "../../shared/assert.ts";
@@ -47,10 +50,40 @@ function changeSlots(control: Control, op: StepOp, wait: WaitPosition): SlotsRes
     op.slots,
     (slot) => judgeStep(control, op, slot),
     (slots) => {
-      const role = { type: "role", slots, role: ROLE_AFTER[step], stamp, wipe } as const;
-      wait.raiseTo(control.append([step === "copied" ? { type: "copied", slots, stamp } : role]));
+      if (step === "copied") return wait.raiseTo(control.append([{ type: "copied", slots, stamp }]));
+      const kept = slots.filter((slot) => isKept(control, op, slot));
+      const others = slots.filter((slot) => !isKept(control, op, slot));
+      const records = kept.length > 0 ? keepingRecords(control, op, kept) : [];
+      if (others.length > 0) records.push({ type: "role", slots: others, role: ROLE_AFTER[step], stamp, wipe });
+      wait.raiseTo(control.append(records));
     },
   );
+}
+
+function keepsCopy(op: StepOp): boolean {
+  return "keepsCopy" in op && op.keepsCopy === true;
+}
+
+/** M6: only a whole copy is worth keeping. */
+function isKept(control: Control, op: StepOp, slot: number): boolean {
+  const { role, copied } = control.slot(slot);
+  return keepsCopy(op) && (role === "member" || copied);
+}
+
+/** A stale copy has its last stamp in use as `since`, so that the leader can choose the newest. */
+function keepingRecords(control: Control, { op: step, stamp }: StepOp, slots: readonly number[]): ControlRecord[] {
+  const sinceOf = (slot: number): Stamp => {
+    const state = control.slot(slot);
+    if (step === "incoming") return stamp;
+    return state.role === "member" ? state.stamp : state.since;
+  };
+  const role = ROLE_AFTER[step];
+  const groups = stampRecords(new Map(slots.map((slot) => [slot, sinceOf(slot)])));
+  return [
+    ...groups.map((group): ControlRecord => ({ ...group, type: "role", role, wipe: false })),
+    { type: "stamp", slots, stamp },
+    { type: "copied", slots, stamp },
+  ];
 }
 
 /** Whether the step changes the slot. */
@@ -64,11 +97,12 @@ function judgeStep(control: Control, op: StepOp, slot: number): Verdict {
       // Sealing only raises the stamp, which `raiseStamps` has already done.
       return role === "member" ? "nothing" : "NOT_OWNER";
     case "incoming":
+      if (keepsCopy(op) && !isKept(control, op, slot)) return "NOT_OWNER";
       // Allowed from any role at a higher stamp. At the same stamp, only a retry is allowed (N7).
       if (isNew) return "done";
       return role === "incoming" && equal(since, op.stamp) ? "nothing" : "NOT_OWNER";
     case "drop":
-      return role === "none" && !isNew ? "nothing" : "done";
+      return role === "none" && !isNew && !copied ? "nothing" : "done";
     case "copied":
       if (role !== "incoming" || !equal(since, op.stamp)) return "NOT_OWNER";
       return copied ? "nothing" : "done";
@@ -302,7 +336,7 @@ function forEachSlot(op: DataOp, visit: (slot: number) => void): void {
 }
 
 /** Slots with the same new stamp share one record. */
-function stampRecords(raised: ReadonlyMap<number, Stamp>): ControlRecord[] {
+function stampRecords(raised: ReadonlyMap<number, Stamp>): Extract<ControlRecord, { type: "stamp" }>[] {
   const byStamp = new Map<string, { type: "stamp"; slots: number[]; stamp: Stamp }>();
   for (const [slot, stamp] of raised) {
     const name = format(stamp);

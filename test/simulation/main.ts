@@ -101,7 +101,7 @@ async function many(flags: Flags): Promise<number> {
   const count = Number(flags.seeds);
   const startedAt = process.hrtime.bigint();
   const seconds = (): number => Number(process.hrtime.bigint() - startedAt) / 1e9;
-  const totals = { operations: 0, acknowledged: 0, unknown: 0, changes: 0 };
+  const totals = { operations: 0, acknowledged: 0, unknown: 0, changes: 0, paired: 0 };
   let reportedAt = 0;
   for (let seed = from; seed < from + count; seed++) {
     const kind = kindOf(seed, flags);
@@ -110,6 +110,7 @@ async function many(flags: Flags): Promise<number> {
     totals.acknowledged += result.acknowledged;
     totals.unknown += result.unknown;
     totals.changes += result.changes;
+    if (result.copies === 2) totals.paired++;
     if (flags.json === true) process.stdout.write(`${JSON.stringify(result)}\n`);
     if (result.violation !== undefined) {
       if (flags.json !== true) await report(result, kind, flags);
@@ -119,10 +120,10 @@ async function many(flags: Flags): Promise<number> {
     reportedAt = seconds();
     process.stderr.write(`${seed - from + 1} of ${count} seeds, ${reportedAt.toFixed(0)} s …\n`);
   }
-  const { operations, acknowledged, unknown, changes } = totals;
+  const { operations, acknowledged, unknown, changes, paired } = totals;
   process.stderr.write(
     `${count} seeds from ${from}: no violation; ${operations} operations (${acknowledged} acknowledged, ${unknown} unknown), ` +
-      `${changes} topology changes, ${seconds().toFixed(1)} s\n`,
+      `${changes} topology changes, ${paired} clusters with two copies, ${seconds().toFixed(1)} s\n`,
   );
   const judged = `${grouped(count)} clusters, ${grouped(operations)} operations`;
   if (flags.record === true) recordResult({ test: "Simulation", judged });

@@ -4,6 +4,7 @@
 
 import {
   type ClusterState,
+  isAbsent,
   type Member,
   memberOf,
   type TopologyOperation,
@@ -139,7 +140,22 @@ export function finishChange(state: ClusterState, change: OperationChange): Clus
     const members = state.members.filter(({ id }) => id !== change.node);
     return { ...state, members };
   }
-  return { ...state, members: settledMembers(state) };
+  const hasLastCopies = state.slots.some(({ members }) => members.length === 1);
+  const members = settledMembers(state).map((member) => {
+    const { leftOutAt: _leftOutAt, ...refilled } = member;
+    return hasLastCopies || isAbsent(member) ? member : refilled;
+  });
+  return { ...state, members };
+}
+
+/** M6: records when slots with two copies begin to do without a node. An earlier time stays. */
+export function withLeftOut(state: ClusterState, change: OperationChange, time: number): ClusterState {
+  if (change.op !== "replace" || change.as === "up") return state;
+  if (!state.slots.some(({ members }) => members.length === 2 && members.includes(change.node))) return state;
+  const members = state.members.map((member) =>
+    member.id === change.node ? { leftOutAt: Math.floor(time), ...member } : member,
+  );
+  return { ...state, members };
 }
 
 /**

@@ -15,13 +15,13 @@
 import { assertState, type ClusterState, encodeState } from "../../../shared/model/cluster-state.ts";
 import { all, type Coroutine, type Future, run, wait } from "../coroutine.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
-import type { Peer } from "../replicas/peers.ts";
 import type { Epoch } from "../epoch.ts";
 import { checkKeptMembers, type CopyObserver, precopy, refreshChangedDigests } from "./precopy.ts";
 import { PendingDigests } from "./digests.ts";
 import { reconcile } from "./reconcile.ts";
 import { RewriteBudget } from "./rewrite-budget.ts";
 import { checkHoldTime, holdSlots, quiesce, seal } from "./seal.ts";
+import { checkLastCopies } from "./stale-copies.ts";
 import {
   Abort,
   byNode,
@@ -31,6 +31,7 @@ import {
   type Move,
   newMigration,
   sendStep,
+  type SlotChange,
   STEP_TIMEOUT_MS,
 } from "./steps.ts";
 
@@ -51,6 +52,13 @@ export interface MigrationObserver extends CopyObserver {
   readonly moved: (slots: number, holdMs: number) => void;
 }
 
+const HELD: MigrationResult = { type: "aborted", reason: "some of its slots are held to collect tombstones" };
+
+/** By the purge of tombstones (N9), which takes milliseconds. */
+function isHeld({ epoch, changes }: Migration): boolean {
+  return changes.some(({ slot }) => epoch.slot(slot).state !== "open");
+}
+
 /** @param givenUp Dead nodes that the operator removes by force. Their copies are lost. */
 export function* migrate(
   epoch: Epoch,
@@ -58,13 +66,12 @@ export function* migrate(
   observer: MigrationObserver,
 ): Coroutine<MigrationResult> {
   const migration = newMigration(epoch, moves, givenUp);
-  // The slots are held by the purge of tombstones (N9), which takes milliseconds.
-  if (migration.changes.some(({ slot }) => epoch.slot(slot).state !== "open"))
-    return { type: "aborted", reason: "some of its slots are held to collect tombstones" };
+  if (isHeld(migration)) return HELD;
   let left = migration.changes;
   const installed: Future<void>[] = [];
   try {
     checkKeptMembers(migration);
+    const intact = yield* checkLastCopies(migration, observer.cancelled); // M6
     yield* precopy(migration, observer);
     epoch.inLongPrecopy.clear();
     while (left.length > 0) {
@@ -73,7 +80,7 @@ export function* migrate(
         migration,
         left.slice(0, epoch.throttle.clientsActive ? SLOTS_HELD_UNDER_LOAD : left.length),
       );
-      const changed = yield* epoch.throttle.run(() => cutOver(part));
+      const changed = yield* epoch.throttle.run(() => cutOver(part, intact));
       if (!changed) return { type: "ended" };
       left = left.slice(part.changes.length);
       installed.push(changed.installed);
@@ -87,6 +94,37 @@ export function* migrate(
     return { type: "aborted", reason: error.message };
   }
   yield* wait(all(installed));
+  return { type: "committed" };
+}
+
+/**
+ * M6: makes stale copies the only members of slots whose members are all given up. Nothing is
+ * copied or compared.
+ * @param committed Called before operations resume.
+ */
+export function* rollBack(migration: Migration, committed: () => void): Coroutine<MigrationResult> {
+  const { epoch, changes, stamp } = migration;
+  if (isHeld(migration)) return HELD;
+  const holders = byNode(changes, ({ added }) => added);
+  const answers = [...holders].map(([id, slots]) =>
+    epoch.peers.ask(id, { op: "incoming", slots, stamp, keepsCopy: true }),
+  );
+  try {
+    yield* checkTaken(migration, holders, all(answers));
+    holdSlots(migration);
+    yield* quiesce(migration);
+  } catch (error) {
+    if (!(error instanceof Abort)) throw error;
+    if (!epoch.active()) return { type: "ended" };
+    undo(migration);
+    return { type: "aborted", reason: error.message };
+  }
+  for (const { slot } of changes) epoch.slot(slot).seal(stamp);
+  if (!(yield* commit(migration))) return { type: "ended" };
+  const installed = run(install(migration, new Set()));
+  committed();
+  for (const { slot } of changes) epoch.slot(slot).reopen();
+  yield* wait(installed);
   return { type: "committed" };
 }
 
@@ -116,6 +154,7 @@ function* sealAndReconcile(part: Migration): Coroutine<number> {
 /** Holds, commits and releases some slots. Returns undefined if the leadership ended first. */
 function* cutOver(
   part: Migration,
+  intact: ReadonlySet<number>,
 ): Coroutine<{ readonly holdMs: number; readonly installed: Future<void> } | undefined> {
   const { epoch, changes } = part;
   let heldSince: number;
@@ -125,7 +164,7 @@ function* cutOver(
   } finally {
     epoch.doubts.rewrites -= part.rewrites.length;
   }
-  const installed = run(install(part));
+  const installed = run(install(part, intact));
   // The install requests are on their way. Later requests to the same node arrive after them, so
   // operations may resume before the nodes have answered.
   for (const { slot } of changes) epoch.slot(slot).reopen();
@@ -163,8 +202,9 @@ function* commit({ epoch, changes, stamp, rewrites, applyPlacements }: Migration
  * Orders the new members to serve the slots and the removed ones to delete them (M5). If a node
  * does not confirm, `syncRoles` compares its slots with the cluster state and repeats what is
  * missing.
+ * @param intact Slots whose last copy was read (M6).
  */
-function* install(migration: Migration): Coroutine<void> {
+function* install(migration: Migration, intact: ReadonlySet<number>): Coroutine<void> {
   const { epoch, changes } = migration;
   const installing = [...byNode(changes, ({ next }) => next)].map(([id, slots]) =>
     run(installAt(migration, id, slots)),
@@ -172,8 +212,11 @@ function* install(migration: Migration): Coroutine<void> {
   for (const [id, slots] of byNode(changes, ({ removed }) => removed)) {
     const peer = epoch.peers.get(id);
     for (const slot of slots) if (peer) peer.confirmed[slot] = 0;
-    if (peer?.up) run(dropAt(migration, peer, slots));
   }
+  // A node may have returned during the move that leaves it out.
+  const isNeeded = ({ slot, old, next, added }: SlotChange): boolean =>
+    old.length === 0 || (next.length === 1 && added.length === 0 && !intact.has(slot));
+  drop(migration, "removed", isNeeded);
   yield* wait(all(installing));
 }
 
@@ -185,20 +228,30 @@ function* installAt({ epoch, stamp }: Migration, id: NodeId, slots: readonly num
   if (epoch.active() && !epoch.peers.installAnswered(peer, slots, stamp, result)) epoch.peers.syncRoles(peer);
 }
 
-function* dropAt({ epoch, stamp }: Migration, peer: Peer, slots: readonly number[]): Coroutine<void> {
-  const result = yield* wait(peer.ask({ op: "drop", slots, stamp }, STEP_TIMEOUT_MS));
-  if (result.status === "error") epoch.peers.syncRoles(peer);
+/** @param isNeeded Whether the nodes keep a stale copy (M6). */
+function drop(
+  { epoch: { peers }, stamp, changes }: Migration,
+  nodes: "added" | "removed",
+  isNeeded: (change: SlotChange) => boolean,
+): void {
+  for (const keepsCopy of [false, true]) {
+    for (const [id, slots] of byNode(changes, (change) => (isNeeded(change) === keepsCopy ? change[nodes] : []))) {
+      const peer = peers.get(id);
+      if (!peer?.up) continue;
+      peer.ask({ op: "drop", slots, stamp, keepsCopy }, STEP_TIMEOUT_MS).whenDone(({ status }) => {
+        if (status === "error" || keepsCopy) peers.syncRoles(peer);
+      });
+    }
+  }
 }
 
 /**
  * Rolls back before the commit: the old members continue under a new stamp, and the new ones drop
  * their copies.
  */
-function undo({ epoch, changes }: Migration): void {
+function undo(migration: Migration): void {
+  const { epoch, changes } = migration;
   const fresh = epoch.nextStamp();
-  for (const [id, slots] of byNode(changes, ({ added }) => added)) {
-    const peer = epoch.peers.get(id);
-    if (peer?.up) peer.ask({ op: "drop", slots, stamp: fresh }, STEP_TIMEOUT_MS);
-  }
+  drop({ ...migration, stamp: fresh }, "added", ({ slot }) => !epoch.peers.isCovered(epoch.slot(slot)));
   for (const { slot } of changes) epoch.slot(slot).reopen(fresh);
 }

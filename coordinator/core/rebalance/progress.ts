@@ -20,6 +20,8 @@ export class OperationProgress {
   waitsFor: ReadonlySet<NodeId> = new Set();
   /** Whether slots stay where they are, because they have too few copies left. */
   hasLeftSlots = false;
+  /** What operators have to know, also after its end. */
+  readonly notes: string[] = [];
   readonly retries = new Retries();
   readonly #startedAt: number;
   #endedAt: number | undefined;
@@ -42,6 +44,7 @@ export class OperationProgress {
 
   status({ id, change }: Pick<TopologyOperation, "id" | "change">, now: number): OperationStatus {
     const holdMs = this.#holdPercentiles();
+    const notes = [...this.notes, ...(this.waitingBecause === undefined ? [] : [this.waitingBecause])];
     return {
       operation: id,
       kind: change.op,
@@ -55,7 +58,7 @@ export class OperationProgress {
       bytesMoved: this.bytesMoved,
       elapsedMs: Math.round((this.#endedAt ?? now) - this.#startedAt),
       ...(holdMs && withOldNames({ holdMs })),
-      ...(this.waitingBecause !== undefined && { notes: [this.waitingBecause] }),
+      ...(notes.length > 0 && { notes }),
     };
   }
 

@@ -4,6 +4,7 @@
 
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { Epoch } from "../epoch.ts";
+import { staleAdvice } from "./stale-advice.ts";
 import { type Move, sealsNeeded } from "./steps.ts";
 
 type Nodes = Pick<Epoch, "peers" | "timers">;
@@ -66,7 +67,7 @@ function deadAmong({ peers, timers }: Nodes, nodes: readonly NodeId[]): NodeId[]
  * What operators read about these slots, and what they can do.
  * @param isBlocked Whether a command waits for that, so that the same terminal takes no other.
  */
-export function lostText({ count, nodes }: LostSlots, isBlocked = false): string {
+export function lostText(epoch: Epoch, { count, nodes }: LostSlots, isBlocked = false): string {
   const names = [...nodes];
   const slots = count === 1 ? "1 slot has" : `${count} slots have`;
   const them = names.length === 1 ? "it" : "them";
@@ -74,7 +75,8 @@ export function lostText({ count, nodes }: LostSlots, isBlocked = false): string
   const type =
     names.length > 1 ? "type each of these in its own terminal" : `type${isBlocked ? " in another terminal" : ""}`;
   const removals = names.map((id) => `removenode ${id} --force`).join(", ");
-  return `${slots} too few copies left without ${nodesText(names)}. Start ${them} again. Only if that data is lost for good, ${type}: ${removals}`;
+  const first = [`Start ${them} again`, ...staleAdvice(epoch, nodes)];
+  return `${slots} too few copies left without ${nodesText(names)}. ${first.join(". ")}. Only if that data is lost for good, ${type}: ${removals}`;
 }
 
 export function waitingText(nodes: ReadonlySet<NodeId>): string {

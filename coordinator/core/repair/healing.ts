@@ -155,6 +155,12 @@ export class Healing {
     const held = slots.filter(({ members }) => members.includes(peer.id));
     const repair = this.#keys.outlook(peer, reported.get(peer));
     if (repair !== undefined) return repair;
+    const damaged = (reported.get(peer) ?? peer.damage)?.slots ?? [];
+    const keeper = peers
+      .all()
+      .find(({ staleSlots }) => damaged.some((slot) => staleSlots.has(slot) && slots[slot]?.memberKey === peer.id));
+    if (keeper)
+      return `Node ${keeper.id} keeps a stale copy of the damaged slots. If only keys fail their checksum, put new values. Otherwise see "Stale copies" in docs/failures.md`;
     if (held.some(({ members }) => members.length === 1))
       return "Some keys have no other copy. If only keys fail their checksum, put new values. Otherwise take a backup if it still serves, then stop it, and run compact --salvage on its directory";
     if ((reported.get(peer) ?? peer.damage)?.hasRoom === false)
@@ -174,8 +180,12 @@ export class Healing {
       other.confirmed[slot] === 1 &&
       !other.isDamaged(slot) &&
       damagedIn.get(other)?.has(slot) !== true;
+    // M6: a node that cannot open its directory has not reported its stale copies.
+    const stale = slots.filter(
+      ({ slot, members }) => members.length === 1 && (peer.staleSlots.has(slot) || peer.member.leftOutAt !== undefined),
+    );
     // Any write that was confirmed is on at least one of so many others (M2).
-    const bare = held.find(
+    const bare = [...held, ...stale].find(
       ({ slot, members }) => members.filter((id) => covers(peers.get(id), slot)).length < sealQuorum(members.length),
     );
     const first = peers

@@ -19,6 +19,7 @@ import { RECOVERY_SCRIPTS } from "./recovery.ts";
 import { SCAN_SCRIPTS } from "./scans.ts";
 import { RETRY_SCRIPTS } from "./retries.ts";
 import type { Scripts } from "./script.ts";
+import { STALE_COPY_SCRIPTS } from "./stale-copies.ts";
 import { STORAGE_NODE_SCRIPTS } from "./storage-nodes.ts";
 import { TRANSACTION_SCRIPTS } from "./transactions.ts";
 import { VOTE_SCRIPTS } from "./votes.ts";
@@ -41,6 +42,7 @@ export const SCRIPTS: Scripts = {
   ...HEALING_SCRIPTS,
   ...ALONE_SCRIPTS,
   ...MOVE_SCRIPTS,
+  ...STALE_COPY_SCRIPTS,
   ...PURGE_SCRIPTS,
   ...TRANSACTION_SCRIPTS,
   ...RECOVERY_SCRIPTS,

@@ -6,7 +6,7 @@ import { RpcConnection } from "../world/world.ts";
 import { A, B, KEY, type ScriptedCluster, type Scripts, step, writes } from "./script.ts";
 
 /** Connects to a node. @returns a function that reads `KEY` there */
-function readerAt(cluster: ScriptedCluster, address: string): () => unknown {
+export function readerAt(cluster: ScriptedCluster, address: string): () => unknown {
   const { world } = cluster;
   const process = new Process("reader", world.timers);
   process.start();

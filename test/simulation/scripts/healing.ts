@@ -64,7 +64,7 @@ export const HEALING_SCRIPTS: Scripts = {
       damageOtherSlot(cluster, A);
       const release = cluster.hold(step("heal"));
       cluster.runUntilSent(step("heal"));
-      cluster.node(A).disk.damage.hasRoom = false;
+      cluster.node(A).disk.damage.clear(); // or no slot would be left to it alone (M6)
       cluster.must({ op: "setreplica", rf: 1 });
       world.runFor(1_000);
       damageOtherSlot(cluster, A);
