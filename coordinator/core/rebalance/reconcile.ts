@@ -13,10 +13,13 @@ import { type Digest, digestEqual, entryDigest, toggle } from "../../../shared/m
 import { PAGE_KEYS_MAX } from "../../../shared/limits.ts";
 import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
 import { equal, isZero, type NodeId, originOf, type Version, ZERO } from "../../../shared/model/record.ts";
+import { Rewrite } from "../repair/damaged-keys.ts";
 import { type Compared, type ComparedKey, Listing, newestOf } from "../replicas/listing.ts";
 import { type Differences, findDifferences } from "../replicas/range-digests.ts";
 import { newestBytes, valueGroups } from "../replicas/value-groups.ts";
+import { RECOVERY } from "../sequencer/operation.ts";
 import { buildWrite } from "../sequencer/replicate.ts";
+import { LockedKey } from "../transactions/locked-key.ts";
 import { digestsAgree, keyCountOf, PendingDigests, type SlotDigest } from "./digests.ts";
 import type { RewriteBudget } from "./rewrite-budget.ts";
 import type { SealedMembers } from "./seal.ts";
@@ -98,10 +101,32 @@ function* reconcileKeys(
 ): Coroutine<void> {
   const isExtra = (key: ComparedKey): boolean => key.rows.slice(0, sealed).every((row) => row === undefined);
   const different = keys.filter((key) => !isExtra(key));
+  checkUnlocked(migration, change, different);
   const written = yield* rewriteAll(migration, change, different, budget);
   yield* removeExtra(migration, change, keys.filter(isExtra)); // M3
   const added = different.map(({ key }, index) => entryDigest(key, written[index] as Version));
   yield* verifyAddedMembers(migration, change, added.reduce(toggle, agreed));
+}
+
+/**
+ * A transaction may have validated a key without an earlier leader's write that a quorum lacks. The
+ * move must not reveal that write under its lock. A transaction that locks the key after the seal
+ * reads it after the move.
+ * @throws Abort
+ */
+function checkUnlocked({ epoch }: Migration, change: SlotChange, different: readonly ComparedKey[]): void {
+  const slot = epoch.slot(change.slot);
+  // Without a quorum, transactions wait for this very move.
+  if (epoch.missingQuorum(change.slot, "write")) return;
+  const locked = different.filter((compared) => {
+    const holder = epoch.queues.holderOf(compared.key);
+    if (!(holder instanceof LockedKey) || holder.operation.client === RECOVERY) return false;
+    const { version, holders } = newestOf(compared);
+    return version[0] < epoch.number && slot.members.filter((id) => !holders.includes(id)).length >= slot.quorum;
+  });
+  // With a version of this epoch, a key postpones no further attempt, however busy it is.
+  for (const { key } of locked) new Rewrite(epoch, slot, key).enter();
+  if (locked.length > 0) throw new Abort(`a transaction has locked a key of slot ${change.slot}`);
 }
 
 /** Returns the new versions. @throws Abort */

@@ -103,7 +103,7 @@ export class DamagedKeys {
 }
 
 /** One attempt to write a key again, under its lock. */
-class Rewrite implements KeyTask, Ticking {
+export class Rewrite implements KeyTask, Ticking {
   readonly operation: KeyTask["operation"];
   readonly isBatchable = false;
   readonly answered = false;

@@ -2,7 +2,22 @@
 // Most have one copy of each slot.
 import { type BeginReading, QuorumReader } from "../workloads/quorum-readers.ts";
 import type { Passing } from "../world/network.ts";
-import { B, C, FIRST, type ScriptedCluster, type Scripts, sentBy, step, writes } from "./script.ts";
+import { Process } from "../world/process.ts";
+import { RpcConnection } from "../world/world.ts";
+import {
+  A,
+  B,
+  C,
+  FIRST,
+  KEY,
+  resultOf,
+  type ScriptedCluster,
+  type Scripts,
+  SECOND,
+  sentBy,
+  step,
+  writes,
+} from "./script.ts";
 
 /** Adds B, and writes "old" to a key that stays on A. @returns the key */
 function putOnA(cluster: ScriptedCluster): string {
@@ -38,7 +53,70 @@ const REMOVE_A = { op: "removenode", node: "A" };
 /** Matches a proposal of a cluster state, such as the commit of a move (M4). */
 const isAccept = ({ message }: Passing): boolean => message["op"] === "accept";
 
+const IS_ABSENT = { op: "atomic", checks: [{ key: KEY, version: null }] };
+
+/** Ann's put reaches only C. The next leader has found the key absent at A and B. */
+function hideWriteAtC(cluster: ScriptedCluster): void {
+  const { world } = cluster;
+  cluster.must({ op: "atomic", changes: [{ op: "put", key: "other", value: "1" }] });
+  world.runFor(3_000);
+  cluster.drop(writes({ from: FIRST, to: [A, B], key: KEY }));
+  cluster.send({ op: "put", key: KEY, value: "ann", ifAbsent: true });
+  world.runUntil(() => cluster.stored(C) !== undefined);
+  const endDrop = cluster.drop(step("digest")); // anti-entropy has not come to this slot yet
+  cluster.failOver();
+  world.runFor(300);
+  const endDelay = cluster.delay(20, sentBy(C));
+  cluster.must(IS_ABSENT);
+  endDelay();
+  endDrop();
+}
+
 export const MOVE_SCRIPTS: Scripts = {
+  // While the slot is held for a slow write, Ann reads, and Bob's check passes by the cache.
+  "M3-locked": {
+    readCache: true,
+    run(cluster) {
+      const { world } = cluster;
+      hideWriteAtC(cluster);
+      const process = new Process("ann", world.timers);
+      process.start();
+      const ann = new RpcConnection(world.network, process, SECOND);
+      const neighbour = cluster.keyIn(cluster.slotOf(KEY));
+      const release = cluster.hold(writes({ key: neighbour }));
+      cluster.send({ op: "put", key: neighbour, value: "1" });
+      const moved = cluster.send({ op: "setreplica", rf: 2 });
+      world.runFor(60);
+      let read: unknown;
+      ann.ask({ op: "get", key: KEY }, (answer) => (read = resultOf(answer)));
+      world.runFor(5);
+      const bob = cluster.send({ ...IS_ABSENT, changes: [{ op: "put", key: KEY, value: "bob" }] });
+      world.runFor(5);
+      release();
+      world.runFor(1_000);
+      return { haveBothWon: read === "ann" && resultOf(bob()) === "ok", move: resultOf(moved()) };
+    },
+    withRule: { haveBothWon: false, move: "ok" },
+    withoutRule: { haveBothWon: true, move: "ok" },
+  },
+
+  // The key is always locked, and no read or repair of it reaches C.
+  "M3-starved": {
+    slots: 1,
+    run(cluster) {
+      const { world } = cluster;
+      hideWriteAtC(cluster);
+      cluster.delay(5_000, ({ to, message }) => to === C && "reads" in message);
+      const check = (): void => world.request(IS_ABSENT, check, SECOND);
+      for (let clients = 0; clients < 4; clients++) check();
+      cluster.send({ op: "setreplica", rf: 2 });
+      world.runFor(600);
+      return world.leader?.core?.state?.slots[0]?.members.length;
+    },
+    withRule: 2,
+    withoutRule: 3,
+  },
+
   // B has missed more keys than may be in doubt, and is removed.
   "M3-limit": {
     slots: 1,
