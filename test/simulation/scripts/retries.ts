@@ -26,6 +26,24 @@ function connectTo({ world }: ScriptedCluster, address: string): (request: Messa
 }
 
 export const RETRY_SCRIPTS: Scripts = {
+  // With an etcd, an old leader can still write while the first attempts are on their way to its
+  // successor.
+  "C8-older": {
+    run(cluster) {
+      const increment = { op: "increment", key: KEY };
+      const attempts = [
+        { ...increment, operation: "client:1" },
+        { op: "atomic", changes: [increment], operation: "client:2" },
+      ];
+      const retries = attempts.map((attempt) => cluster.ask({ ...attempt, firstEpoch: 2 })["code"]);
+      cluster.failOver();
+      for (const attempt of attempts) cluster.must(attempt);
+      return [...retries, cluster.get()];
+    },
+    withRule: ["TIMEOUT", "TIMEOUT", "2"],
+    withoutRule: [undefined, undefined, "4"],
+  },
+
   // A put at level `all` has reached A and B when the leader dies. C is slow to get repairs.
   "C4-retry": {
     run(cluster) {
