@@ -1,6 +1,19 @@
 // Scripted scenarios for the healing of damaged nodes (N13), and the repair of damaged keys (N14).
 import { damage, restartWithDamagedLog } from "../scenarios/damage.ts";
-import { A, B, C, FIRST, KEY, type ScriptedCluster, type Scripts, sentBy, step, writes } from "./script.ts";
+import {
+  A,
+  B,
+  C,
+  FIRST,
+  KEY,
+  resultOf,
+  type Script,
+  type ScriptedCluster,
+  type Scripts,
+  sentBy,
+  step,
+  writes,
+} from "./script.ts";
 
 /** Damages a slot other than that of `KEY`, and lets the node find that. */
 function damageOtherSlot(cluster: ScriptedCluster, address: string): void {
@@ -50,7 +63,29 @@ function damageLastCopy(cluster: ScriptedCluster, isKnown: boolean, inLog = fals
   return violation === "none" && !inLog ? cluster.get() : violation;
 }
 
+/** A leader dies after a commit, and these nodes cannot read the old value of one of its keys. */
+function damagedInRecovery(members: number, damaged: readonly string[]): Script {
+  return {
+    members,
+    run(cluster) {
+      cluster.put("old");
+      cluster.drop(writes({ from: FIRST, key: KEY }));
+      cluster.must({ op: "atomic", changes: [KEY, "pear"].map((key) => ({ op: "put", key, value: "new" })) });
+      for (const address of damaged) damageValue(cluster, address);
+      cluster.failOver();
+      cluster.world.runFor(3_000);
+      if (cluster.get("pear") !== "new") return "locked";
+      return [cluster.get(), resultOf(cluster.ask({ op: "put", key: KEY, value: "repaired" })), cluster.get()];
+    },
+    withRule: ["DAMAGED", "ok", "repaired"],
+    withoutRule: "locked",
+  };
+}
+
 export const HEALING_SCRIPTS: Scripts = {
+  "T7-damaged": damagedInRecovery(1, [A]),
+  "T7-unrepairable": damagedInRecovery(3, [A, B]),
+
   N13: { run: (cluster) => damageLastCopy(cluster, true), withRule: "new", withoutRule: "N13" },
 
   "N13-scrub": { run: (cluster) => damageLastCopy(cluster, false), withRule: "new", withoutRule: "N13" },
