@@ -1,5 +1,6 @@
 // Serves a read at level `one` from the first replica that answers. It may be stale, so it waits
-// neither for its turn nor for a slot that is moving.
+// neither for its turn nor for a slot that is moving. But later writes of its connection wait for
+// it (C3).
 import { run } from "../coroutine.ts";
 import { originOf } from "../../../shared/model/record.ts";
 import { isExpired } from "./apply-update.ts";
@@ -20,7 +21,11 @@ export class StaleRead implements Ticking {
   #isAnswered = false;
 
   constructor(epoch: Epoch, operation: ReadOperation, reply: (outcome: ReadOutcome, timing: Timing) => void) {
-    this.#reply = reply;
+    const task = epoch.queues.readAhead(operation);
+    this.#reply = (outcome, timing) => {
+      reply(outcome, timing);
+      if (!epoch.ticks.ended) epoch.queues.release(operation.key, [task]);
+    };
     this.#io = new ReplicaIo(epoch, epoch.slot(operation.slot), operation.key, operation.deadline);
     epoch.ticks.add(this);
     const fetching = { isNeeded: !operation.omitsLarge, hasCapacity: () => epoch.clientHasCapacity(operation.client) };

@@ -230,6 +230,20 @@ export const ALONE_SCRIPTS: Scripts = {
     withoutRule: "ok",
   },
 
+  // The read goes to the node in a line, and the put by a call.
+  "C3-alone": {
+    ...EMBEDDED,
+    run(cluster) {
+      cluster.put("before");
+      cluster.delay(20, ({ message }) => "reads" in message);
+      const read = cluster.send({ op: "get", key: KEY, consistency: "one" });
+      cluster.put("after");
+      return resultOf(read());
+    },
+    withRule: "before",
+    withoutRule: "after",
+  },
+
   "C19-lock": {
     ...EMBEDDED,
     run(cluster) {

@@ -58,6 +58,19 @@ const OVERWRITTEN_RETRY: Script = {
 };
 
 export const LEADER_SCRIPTS: Scripts = {
+  // A large value takes a second request, which follows the put.
+  "C3-one": {
+    run(cluster) {
+      cluster.put("before".padEnd(200_000));
+      cluster.delay(20, ({ message }) => "results" in message);
+      const read = cluster.send({ op: "get", key: KEY, consistency: "one" });
+      cluster.put("after");
+      return String(read()["value"]).trim();
+    },
+    withRule: "before",
+    withoutRule: "after",
+  },
+
   "C3-order": {
     run(cluster) {
       cluster.put("old");
