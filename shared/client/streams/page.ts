@@ -12,6 +12,8 @@ export interface Origin {
   readonly firstId: number;
   /** 0 if it has none. */
   readonly expiresAtMs: number;
+  /** The cluster's time of the read, if the answer has it. */
+  readonly readAtMs: number | undefined;
 }
 
 export interface Stored {
@@ -41,8 +43,10 @@ export function decodePage(entries: readonly Entry[], after: number): readonly S
 /** @returns undefined if something other than `add` has written the key */
 export function originOf(entry: Entry, chunk = decodeChunk(entry)): Origin | undefined {
   if (chunk instanceof KvError) return undefined;
-  const { key, version, expiresAt } = entry;
-  return { key, version, commit: chunk.commit, firstId: chunk.firstId, expiresAtMs: expiresAt?.getTime() ?? 0 };
+  const { key, version, expiresAt, ttlMs } = entry;
+  const expiresAtMs = expiresAt?.getTime() ?? 0;
+  const readAtMs = ttlMs === undefined ? undefined : expiresAtMs - ttlMs;
+  return { key, version, commit: chunk.commit, firstId: chunk.firstId, expiresAtMs, readAtMs };
 }
 
 /** Chunks overlap if a restore has put old ones beside new ones. The later add wins. */

@@ -14,6 +14,9 @@ import { lastIdOf, seriesOf } from "../../model/stream.ts";
 import { decodePage, type Origin, originOf, type Stored } from "./page.ts";
 import type { Push, StreamSource } from "./source.ts";
 
+/** The cluster's time may differ by this much between two answers, as in a failover (E2). */
+const TIME_ERROR_MS = 5_000;
+
 /** A message of a stream. */
 export interface Message<Value = unknown> {
   /** 1 for the first message of a stream, and one more for each further one. */
@@ -94,7 +97,7 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
     this.#head = await this.#readHead();
     const start = after ?? Math.max(0, this.#head - last);
     this.#lastId = start;
-    if (start === this.#head && this.#waits) this.#lastOrigin = await this.#readLastOrigin();
+    if (start === this.#head && this.#waits) this.#lastOrigin = await this.#readOrigin(start);
     if (start === this.#head) return;
     this.#page = await this.#readPage();
     const [first] = this.#page;
@@ -142,18 +145,28 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
   /**
    * S5
    * @param next Of the message that has just been read after the last one
-   * @throws KvError CURSOR_EXPIRED if the last message has been replaced
+   * @throws KvError CURSOR_EXPIRED if the last message has been replaced or deleted
    */
   async #checkContinues(next?: Origin): Promise<void> {
     const last = this.#lastOrigin;
     if (next && last && seriesOf(next.commit) === seriesOf(last.commit)) return;
-    const stored = next && next.firstId <= this.#lastId ? next : await this.#readLastOrigin();
+    const stored = next && next.firstId <= this.#lastId ? next : await this.#readOrigin(this.#lastId);
     if (stored && stored.commit !== last?.commit)
       throw this.#replaced(`has another message ${this.#lastId} now`, this.#head);
+    if (!stored && next && last && (await this.#isUnexpired(last, next)))
+      throw this.#replaced(`has lost message ${this.#lastId} before its expiry`, this.#head);
   }
 
-  async #readLastOrigin(): Promise<Origin | undefined> {
-    const id = this.#lastId;
+  /**
+   * Whether a chunk that was just found missing cannot have expired. The next chunk tells the
+   * cluster's time. It is read again, because this process may have stalled since.
+   */
+  async #isUnexpired({ expiresAtMs }: Origin, next: Origin): Promise<boolean> {
+    const isEarly = (read: Origin | undefined): boolean => (read?.readAtMs ?? Infinity) + TIME_ERROR_MS < expiresAtMs;
+    return isEarly(next) && isEarly(await this.#readOrigin(lastIdOf(next.key)));
+  }
+
+  async #readOrigin(id: number): Promise<Origin | undefined> {
     const [entry] = id === 0 ? [] : await this.#ask(() => this.#host.source.readPage(id - 1, id));
     return entry && originOf(entry);
   }

@@ -307,6 +307,34 @@ export const STREAM_SCRIPTS: Scripts = {
   S5: REFILLED,
   "S5-series": REFILLED,
 
+  // Message 1 is gone when a busy reader continues: in its own stream, and in a new one.
+  "S5-gone": {
+    run(cluster) {
+      return withClient(cluster, async (kv) => {
+        const secondMessage = async (name: string, isReplaced: boolean): Promise<unknown> => {
+          const [lasting, brief] = [kv.stream(name), kv.stream(name, { ttlMs: 300 })];
+          await (isReplaced ? lasting : brief).add("first");
+          using reader = lasting.read({ after: 0 });
+          const messages = reader[Symbol.asyncIterator]();
+          await messages.next();
+          if (isReplaced) {
+            await lasting.delete();
+            await brief.add("another first");
+          }
+          await sleep(1_500);
+          await lasting.add("second");
+          return await messages.next().then(
+            ({ value }) => value?.value,
+            (error: KvError) => error.code,
+          );
+        };
+        return [await secondMessage("kept", false), await secondMessage("replaced", true)];
+      });
+    },
+    withRule: ["second", "CURSOR_EXPIRED"],
+    withoutRule: ["second", "second"],
+  },
+
   // The client's watch lags while the stream gets message 3, is deleted, and grows to 2 again. A
   // new reader waits there, and the watch then brings the deleted message.
   S6: {
