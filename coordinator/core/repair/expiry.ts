@@ -1,19 +1,18 @@
 // Deletes expired keys that no client reads, so that their space can be used again (E6).
 //
-// All replicas list the keys whose values have expired. If a quorum lists the same version, and no
-// write of the slot was under way then or has begun since, the leader deletes the key without
-// reading it. If not, it does a quorum read, which also deletes the key (E3).
+// All replicas list the keys whose values have expired. The lists may be out of date, so the leader
+// reads each key under its lock, which deletes it if it is still expired (E3).
 //
 // The slots are swept in lanes. A lane leaves most of the time to clients, until it falls behind.
 // Then it works without pauses, and in the end writes with a TTL are slowed down (E8).
-import { all, type Coroutine, type Future, run, sleep, wait } from "../coroutine.ts";
+import { all, type Coroutine, run, sleep, wait } from "../coroutine.ts";
 import { PAGE_KEYS_MAX, PAGE_KEYS_UNDER_LOAD, SLOTS } from "../../../shared/limits.ts";
 import { pauseAfter } from "../sequencer/throttle.ts";
 import type { Sequencer } from "../sequencer/sequencer.ts";
 import type { Slot } from "../sequencer/slot.ts";
 import { repairRead } from "../sequencer/repair-read.ts";
-import { ownRead, type ReadOperation, type WriteOutcome } from "../sequencer/operation.ts";
-import { type ComparedKey, Listing, newestOf } from "../replicas/listing.ts";
+import { ownRead, type ReadOperation } from "../sequencer/operation.ts";
+import { type ComparedKey, Listing } from "../replicas/listing.ts";
 import { newestBytes, valueGroups } from "../replicas/value-groups.ts";
 import type { Epoch } from "../epoch.ts";
 
@@ -52,7 +51,7 @@ export function sweepExpired(epoch: Epoch, sequencer: Sequencer): void {
     };
     lateness.push(0);
     const range = { first, end: Math.min(SLOTS, first + LANE_SLOTS) };
-    epoch.timers.after(lane * LANE_DELAY_MS, () => run(sweepLane(epoch, sequencer, range, report)));
+    epoch.timers.after(lane * LANE_DELAY_MS, () => run(sweepLane(epoch, range, report)));
   }
 }
 
@@ -60,21 +59,16 @@ export function sweepExpired(epoch: Epoch, sequencer: Sequencer): void {
  * Each round takes at most one page from a slot, so that a busy partition starves no other.
  * @param report Called after each step, with the lateness of the lane's backlog.
  */
-function* sweepLane(
-  epoch: Epoch,
-  sequencer: Sequencer,
-  lane: SlotRange,
-  report: (deleted: number, lateMs: number) => void,
-): Coroutine<void> {
+function* sweepLane(epoch: Epoch, lane: SlotRange, report: (deleted: number, lateMs: number) => void): Coroutine<void> {
   const { active, timers, throttle } = epoch;
   for (let lastRoundLateMs = 0; active();) {
     let backlogLateMs: number | undefined;
     for (let { first } = lane; first < lane.end && active();) {
       const { now } = timers;
       const isBehind = Math.max(lastRoundLateMs, backlogLateMs ?? 0) > HURRY_FROM_MS;
-      const yields = throttle.clientsActive && !isBehind; // at the end, our last deletion would count
+      const yields = throttle.clientsActive && !isBehind;
       const limit = yields ? PAGE_KEYS_UNDER_LOAD : PAGE_KEYS_MAX;
-      const { cutIn, deleted, lateMs } = yield* sweep(epoch, sequencer, { ...lane, first }, limit);
+      const { cutIn, deleted, lateMs } = yield* sweep(epoch, { ...lane, first }, limit);
       first = cutIn === undefined ? lane.end : cutIn + 1;
       if (cutIn !== undefined && deleted > 0) backlogLateMs = Math.max(backlogLateMs ?? 0, lateMs);
       const isStuck = cutIn !== undefined && deleted === 0; // slower writes would not help
@@ -89,16 +83,16 @@ function* sweepLane(
 }
 
 /** Sweeps all slots once, without pauses. It may run beside `sweepExpired`. */
-export function* sweepOnce(epoch: Epoch, sequencer: Sequencer): Coroutine<void> {
+export function* sweepOnce(epoch: Epoch): Coroutine<void> {
   for (let first = 0; first < SLOTS && epoch.active();) {
     const end = first + LANE_SLOTS;
-    const { cutIn, deleted } = yield* sweep(epoch, sequencer, { first, end }, PAGE_KEYS_MAX);
+    const { cutIn, deleted } = yield* sweep(epoch, { first, end }, PAGE_KEYS_MAX);
     // If nothing could be deleted, continue with the other slots.
     first = cutIn === undefined ? end : cutIn + (deleted > 0 ? 0 : 1);
   }
 }
 
-function* sweep(epoch: Epoch, sequencer: Sequencer, { first, end }: SlotRange, limit: number): Coroutine<Swept> {
+function* sweep(epoch: Epoch, { first, end }: SlotRange, limit: number): Coroutine<Swept> {
   const { slots, moving } = epoch;
   const swept = slots.slice(first, end).filter(({ slot, held, mayExpire }) => mayExpire && !held && !moving.has(slot));
   if (swept.length === 0) return { cutIn: undefined, deleted: 0, lateMs: 0 };
@@ -110,48 +104,27 @@ function* sweep(epoch: Epoch, sequencer: Sequencer, { first, end }: SlotRange, l
   // Not all members have listed the slots after this one. Those are left for next time.
   const cutIn = listing.next?.slot;
   const found = listing.keys.filter(({ compared }) => compared.slot.slot <= (cutIn ?? SLOTS));
-  // Decided for all of them before the first one is deleted, because that counts as a write.
-  const isSure = (key: ComparedKey): boolean => {
-    const { slot, stamp } = key.compared;
-    // A move may write a value that none of these lists has (M3), and may change the quorum.
-    if (slot.held || slot.stamp !== stamp) return false;
-    const isQuiet = slot.issuedCount === quiet.get(slot) && !epoch.queues.busy(key.key);
-    return isQuiet && newestOf(key).holders.length >= slot.quorum; // E6
-  };
-  const deleted = yield* deleteExpired(epoch, sequencer, found, new Set(found.filter(isSure)));
+  const deleted = yield* deleteExpired(epoch, found);
   const oldest = deleted.reduce((time, key) => Math.min(time, expiryOf(key)), Infinity);
   return { cutIn, deleted: deleted.length, lateMs: Math.max(0, epoch.time() - oldest) };
 }
 
 /**
- * @param sure The keys that need no read. The values of the others may pass through the leader,
- *   so they are read in groups of limited size.
+ * Small values pass through the leader, so the keys are read in groups of limited size.
  * @returns the keys that are gone
  */
-function* deleteExpired(
-  epoch: Epoch,
-  sequencer: Sequencer,
-  found: readonly ComparedKey[],
-  sure: ReadonlySet<ComparedKey>,
-): Coroutine<ComparedKey[]> {
+function* deleteExpired(epoch: Epoch, found: readonly ComparedKey[]): Coroutine<ComparedKey[]> {
   const readOf = ({ key, compared }: ComparedKey): ReadOperation => ({
     ...ownRead({ key, slot: compared.slot.slot }, epoch.timers.now),
     omitsLarge: true,
   });
-  const writes = new Map<ComparedKey, Future<WriteOutcome>>();
-  for (const each of sure) {
-    const write = sequencer.deleteNow(readOf(each));
-    if (write) writes.set(each, write);
-  }
   const deleted: ComparedKey[] = [];
-  const unsure = found.filter((each) => !writes.has(each));
-  for (const { keys } of valueGroups(unsure, newestBytes)) {
+  for (const { keys } of valueGroups(found, newestBytes)) {
     if (!epoch.active()) break;
     const outcomes = yield* wait(all(keys.map((each) => repairRead(epoch, readOf(each)))));
     deleted.push(...keys.filter((_, place) => outcomes[place]?.type === "value" && outcomes[place].value === null));
     if (outcomes.every(({ type }) => type === "error")) break; // each further group would time out, too
   }
-  for (const [each, write] of writes) if ((yield* wait(write)).type === "written") deleted.push(each);
   return deleted;
 }
 

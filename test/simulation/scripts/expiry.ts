@@ -2,19 +2,7 @@
 import { Process } from "../world/process.ts";
 import { RpcConnection, type Message } from "../world/world.ts";
 import { retryOf } from "./leader.ts";
-import {
-  A,
-  B,
-  C,
-  expirySweep,
-  FIRST,
-  KEY,
-  resultOf,
-  type ScriptedCluster,
-  type Scripts,
-  sentBy,
-  writes,
-} from "./script.ts";
+import { A, B, C, expirySweep, FIRST, KEY, type ScriptedCluster, type Scripts, sentBy, writes } from "./script.ts";
 
 const HOUR_MS = 3_600_000;
 
@@ -153,27 +141,6 @@ export const EXPIRY_SCRIPTS: Scripts = {
     },
     withRule: "new",
     withoutRule: "NOT_FOUND",
-  },
-
-  // A put begins before the sweep, reaches the replicas after they have listed the key, and ends
-  // before the lists arrive.
-  "E6-in-flight": {
-    run(cluster) {
-      const { world } = cluster;
-      const allowSweep = putExpired(cluster, "old");
-      const release = cluster.hold(writes({ value: "new" }));
-      const response = cluster.send({ op: "put", key: KEY, value: "new", timeoutMs: 20_000 });
-      world.runFor(10);
-      allowSweep();
-      cluster.runUntilSent(expirySweep);
-      cluster.delay(50, ({ to, message }) => to === FIRST && JSON.stringify(message).includes("entries"));
-      world.runFor(10);
-      release();
-      world.runFor(200);
-      return [resultOf(response()), cluster.get()];
-    },
-    withRule: ["ok", "new"],
-    withoutRule: ["ok", "NOT_FOUND"],
   },
 
   U2: {

@@ -1,20 +1,7 @@
 // Scripted scenarios in which background work meets what an earlier leader has left (E6, T7).
 import { JOURNAL_PREFIX } from "../../../shared/model/journal.ts";
 import type { Passing } from "../world/network.ts";
-import {
-  A,
-  B,
-  C,
-  expirySweep,
-  FIRST,
-  KEY,
-  resultOf,
-  type ScriptedCluster,
-  type Scripts,
-  SECOND,
-  step,
-  writes,
-} from "./script.ts";
+import { A, B, C, FIRST, KEY, resultOf, type ScriptedCluster, type Scripts, SECOND, step, writes } from "./script.ts";
 
 const D = "127.0.0.1:5004";
 const [SEAT, TICKET] = ["show~seat", "show~ticket"];
@@ -33,50 +20,6 @@ function bookOnA(cluster: ScriptedCluster): void {
 }
 
 export const RECOVERY_SCRIPTS: Scripts = {
-  // A transaction replaces a value with a TTL, and its leader dies before it writes the key. The
-  // next one finds the expired value before the journal.
-  "E6-recovered": {
-    run(cluster) {
-      cluster.put("old", { ttlMs: 1_000 });
-      cluster.drop(writes({ from: FIRST, key: KEY }));
-      cluster.must({ op: "atomic", changes: [{ op: "put", key: KEY, value: "new" }] });
-      const release = cluster.hold(listsJournals);
-      cluster.failOver();
-      cluster.runUntilSent(expirySweep);
-      cluster.world.runFor(20);
-      release();
-      cluster.world.runFor(1_000);
-      return cluster.get();
-    },
-    withRule: "new",
-    withoutRule: "NOT_FOUND",
-  },
-
-  // Only C has a newer value. While its list is late, a move spreads that value, and a client reads
-  // it.
-  "E6-moved": {
-    run(cluster) {
-      cluster.drop((passing) => passing.from === FIRST && expirySweep(passing));
-      cluster.put("old", { ttlMs: 100 });
-      cluster.drop(writes({ from: FIRST, to: [A, B] }));
-      cluster.send({ op: "put", key: KEY, value: "new" });
-      cluster.world.runFor(200);
-      const endDrop = cluster.drop(step("digest"));
-      const release = cluster.hold((passing) => passing.to === C && expirySweep(passing));
-      cluster.failOver();
-      cluster.runUntilSent(expirySweep);
-      cluster.world.runFor(50);
-      endDrop();
-      cluster.must({ op: "setreplica", rf: 2 });
-      const before = cluster.get();
-      release();
-      cluster.world.runFor(100);
-      return [before, cluster.get()];
-    },
-    withRule: ["new", "new"],
-    withoutRule: ["new", "NOT_FOUND"],
-  },
-
   // The next leader rewrites the empty journal of B and C. Meanwhile a move is undone, which gives
   // the slot a new stamp, and A begins to answer.
   "T7-once": {
