@@ -13,6 +13,7 @@ import { all, type Coroutine, run, sleep, wait } from "../coroutine.ts";
 import { askNodes, sizesIn, slotSizes } from "../rebalance/slot-sizes.ts";
 import type { Peer } from "../replicas/peers.ts";
 import type { Epoch } from "../epoch.ts";
+import type { Slot } from "../sequencer/slot.ts";
 import { pauseAfter } from "../sequencer/throttle.ts";
 import { Estimate } from "./estimate.ts";
 
@@ -60,15 +61,19 @@ export class Measurement {
   }
 
   *#askSizes(): Coroutine<void> {
+    const { slots, peers } = this.#epoch;
+    const serving = ({ slot, members }: Slot): NodeId[] => members.filter((id) => peers.get(id)?.confirmed[slot] === 1);
+    const before = slots.map((slot) => serving(slot).join());
     const answers = yield* askNodes(this.#epoch, true);
     const { sizeOf } = slotSizes(this.#epoch, answers);
     this.#reported = new Map([...answers].map(([id, answer]) => [id, sizesIn(answer)]));
     // A slot of unknown size is not empty. Its replicas may be back when it is measured.
-    const isKnown = (id: NodeId, slot: number): boolean =>
-      this.#reported.get(id) !== undefined && this.#epoch.peers.get(id)?.confirmed[slot] === 1;
-    this.#sizes = this.#epoch.slots.map(({ slot, members }) =>
-      members.some((id) => isKnown(id, slot)) ? sizeOf(slot) : { keys: 1, bytes: 1 },
-    );
+    this.#sizes = slots.map((slot, number) => {
+      const nodes = serving(slot);
+      // A node that has got the slot meanwhile may have answered without it.
+      const isKnown = nodes.join() === before[number] && nodes.some((id) => this.#reported.get(id) !== undefined);
+      return isKnown ? sizeOf(number) : { keys: 1, bytes: 1 };
+    });
   }
 
   #hasEnded(): boolean {
