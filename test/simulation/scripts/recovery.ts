@@ -1,7 +1,7 @@
 // Scripted scenarios in which background work meets what an earlier leader has left (E6, T7).
 import { JOURNAL_PREFIX } from "../../../shared/model/journal.ts";
 import type { Passing } from "../world/network.ts";
-import { A, B, C, FIRST, KEY, resultOf, type ScriptedCluster, type Scripts, SECOND, step, writes } from "./script.ts";
+import { A, B, C, FIRST, resultOf, type ScriptedCluster, type Scripts, SECOND, step, writes } from "./script.ts";
 
 const D = "127.0.0.1:5004";
 const [SEAT, TICKET] = ["show~seat", "show~ticket"];
