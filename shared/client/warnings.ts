@@ -13,6 +13,17 @@ export function warnOnce(topic: string, text: string): void {
 }
 
 /**
+ * Warns once per kind of mistake and process.
+ * @param code Names the kind, for `warning.code` and `node --disable-warning`: `HOLDFAST_…`.
+ * @param text Names the call and the remedy. It goes to logs, so it has no keys or values.
+ */
+export function warnWithCode(code: string, text: string): void {
+  if (warned.has(code)) return;
+  warned.add(code);
+  process.emitWarning(`holdfast: ${text}`, { code });
+}
+
+/**
  * The options that a lenient call takes. Any other one causes a warning.
  * @param options Anything but an object counts as none, such as the index that `forEach` passes.
  */
