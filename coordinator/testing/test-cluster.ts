@@ -77,7 +77,7 @@ export class TestCluster implements AsyncDisposable {
   readonly #connect: typeof connect;
   #closing: Promise<void> | undefined;
 
-  /** Use `startCluster`. */
+  /** @deprecated Internal: use `startCluster`. */
   constructor(valueBytesMax: number, connectClient = connect, electionTimeoutMs = ELECTION_TIMEOUT_MS_MIN) {
     this.#electionTimeoutMs = electionTimeoutMs;
     this.#connect = connectClient;

@@ -61,7 +61,7 @@ export class Store {
     options: RecordOptions,
     work: (view: TransactionView) => Promise<Result>,
   ): Promise<Result> {
-    if (options.tx !== undefined) return await this.#join(options.tx, work);
+    if (options.tx !== undefined) return await this.#join(options.tx, async (view) => await work(view.writable()));
     const { timeoutMs, signal } = options;
     // The default timeout does not limit the wait, so a bulk load may take any time.
     const deadlineAtMs = monotonicMs() + (timeoutMs ?? Infinity);

@@ -99,6 +99,12 @@ export class TransactionView implements View {
     return Promise.all(keys.map((key) => this.get(key)));
   }
 
+  /** @throws KvError if the transaction has ended, before a write can fail for another reason */
+  writable(): this {
+    Transaction.checkIsOpen(this.#tx);
+    return this;
+  }
+
   /** The commit would refuse them too, but without a word of indexes. @throws KvError TOO_LARGE */
   checkCapacity(keys: readonly string[]): void {
     if (this.#written.size + keys.filter((key) => !this.#written.has(key)).length <= ATOMIC_KEYS_MAX) return;
