@@ -9,6 +9,7 @@ import { knownOptions } from "./warnings.ts";
 import { toJson } from "./json.ts";
 import {
   type ChangeOptions,
+  checkIsCommitted,
   checkKey,
   checkOptions,
   type CommitOptions,
@@ -58,6 +59,11 @@ export class Atomic {
     return #host in changes ? changes.#host.client : undefined;
   }
 
+  /** For transactions: the change that was just added, as it will be sent. */
+  static lastChangeOf(changes: Atomic): KeyChange {
+    return changes.#changes.at(-1) as KeyChange;
+  }
+
   /** For adapters: the commit waits for this before it sends anything, and fails with it. */
   static require(changes: Atomic, precondition: Precondition): void {
     changes.#preconditions.push(precondition);
@@ -73,6 +79,7 @@ export class Atomic {
     const wanted = typeof version === "object" && version !== null ? version.version : version;
     if (wanted !== null && (typeof wanted !== "string" || wanted === ""))
       throw new KvError("BAD_REQUEST", "check needs a version that get or put returned, or null; nothing was sent");
+    checkIsCommitted(wanted);
     this.#checks.push({ key, version: wanted });
     return this;
   }

@@ -50,12 +50,11 @@ export class PlainView implements View {
   }
 }
 
-/** One run of a transaction. Unlike `tx.get`, it reads its own writes. */
+/** One run of a transaction. */
 export class TransactionView implements View {
   static readonly #ofCallers = new WeakMap<Transaction, TransactionView>();
   readonly copy: number;
   readonly #tx: Transaction;
-  readonly #written = new Map<string, Value | undefined>();
   #lastCall: Promise<unknown> | undefined;
   #calls = 0;
 
@@ -92,7 +91,11 @@ export class TransactionView implements View {
   }
 
   async get(key: string): Promise<Value | undefined> {
-    return this.#written.has(key) ? this.#written.get(key) : valueOf(await this.#tx.get(key));
+    const change = Transaction.writtenBy(this.#tx).get(key);
+    const value = valueOf(await this.#tx.get(key));
+    if (!value || change?.op !== "put") return value;
+    // A TTL begins at the commit, for a record as for its entries (I3).
+    return { text: value.text, expiry: change.ttlMs ? { ttlMs: change.ttlMs } : value.expiry };
   }
 
   getMany(keys: readonly string[]): Promise<(Value | undefined)[]> {
@@ -107,7 +110,8 @@ export class TransactionView implements View {
 
   /** The commit would refuse them too, but without a word of indexes. @throws KvError TOO_LARGE */
   checkCapacity(keys: readonly string[]): void {
-    if (this.#written.size + keys.filter((key) => !this.#written.has(key)).length <= ATOMIC_KEYS_MAX) return;
+    const written = Transaction.writtenBy(this.#tx);
+    if (written.size + keys.filter((key) => !written.has(key)).length <= ATOMIC_KEYS_MAX) return;
     const limit = `a transaction changes at most ${ATOMIC_KEYS_MAX} keys, and each record and index entry is one`;
     throw new KvError("TOO_LARGE", `${limit}: to load many records, write them concurrently without tx`);
   }
@@ -116,7 +120,6 @@ export class TransactionView implements View {
   set(key: string, value: Value | undefined): void {
     if (value) this.#tx.put(key, value.text, value.expiry);
     else this.#tx.delete(key);
-    this.#written.set(key, value);
   }
 }
 
