@@ -19,6 +19,7 @@ import type { DeleteOptions, LockOptions, PutOptions } from "./options.ts";
 import { isFinal, isRetryable } from "./requests/retry-transient.ts";
 import { type Deadline, pause, remainingMs } from "./deadline.ts";
 import { type TestClock, testClockOf } from "./test-clock.ts";
+import { untracked } from "./forgotten-tx.ts";
 
 export interface Store {
   put(key: string, value: string, options: PutOptions): Promise<{ readonly version: string }>;
@@ -159,7 +160,7 @@ export class Lock {
     if (leftMs < 1) return this.#lose();
     const timeoutMs = Math.min(leftMs, ttlMs / RENEWALS, DEADLINE_MS_MAX);
     try {
-      await this.#kv.put(this.name, secret, { ...condition, consistency: "quorum", ttlMs, timeoutMs });
+      await untracked(() => this.#kv.put(this.name, secret, { ...condition, consistency: "quorum", ttlMs, timeoutMs }));
       this.#claim.succeeded(askedAt);
       if (!this.#released) this.#renewLater(ttlMs / RENEWALS);
     } catch (error) {
@@ -233,7 +234,7 @@ async function contend(
     if (isFirst === false) throw lockedError(name, waitMs);
     const askedAt = monotonicMs();
     try {
-      const { version } = await kv.put(name, claim.secret, { ...put, ...claim.condition });
+      const { version } = await untracked(() => kv.put(name, claim.secret, { ...put, ...claim.condition }));
       claim.succeeded(askedAt);
       if (claim.isHeld(monotonicMs())) return new Lock(kv, name, claim, version);
       throw new KvError("TIMEOUT", `the reply took longer than ttlMs, so the lock "${name}" may have expired`);
@@ -263,7 +264,7 @@ async function untilFirst(queue: WaitInQueue, waiter: string, until: Deadline): 
 
 /** @throws KvError CONDITION_FAILED if the lease is not that of this claim */
 function deleteLease(kv: Store, name: string, { secret }: LockClaim, options?: DeleteOptions): Promise<unknown> {
-  return kv.delete(name, { ...options, ifValue: secret, consistency: "quorum" });
+  return untracked(() => kv.delete(name, { ...options, ifValue: secret, consistency: "quorum" }));
 }
 
 export function abortedError(): KvError {

@@ -46,6 +46,9 @@ const ALLOWED: Readonly<Record<string, Readonly<Record<string, number>>>> = {
     "shared/client/prefix.ts": 2,
     "shared/protocol/applications/hidden-prefix.ts": 1,
   },
+  "it says of what the claim is true that nothing was changed": {
+    "shared/client/transaction.ts": 1,
+  },
   "it is layout: line breaks, punctuation, and saying a thing once": {
     "coordinator/http/console/static/cluster/cluster.js": 1,
     "coordinator/http/watch.ts": 1,

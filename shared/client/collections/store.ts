@@ -6,7 +6,8 @@ import { KEY_BYTES_MAX, RECORD_ENTRIES_MAX } from "../../limits.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { quotedKey } from "../../text.ts";
 import { CLIENT_INTERNALS, type ClientInternals } from "../connection/client-internals.ts";
-import type { Transaction } from "../transaction.ts";
+import { noticeWrite } from "../forgotten-tx.ts";
+import { runTransaction, type Transaction } from "../transaction.ts";
 import { limitsOf } from "./arguments.ts";
 import type { Client } from "./client.ts";
 import type { Declaration } from "./declaration.ts";
@@ -67,8 +68,9 @@ export class Store {
     const deadlineAtMs = monotonicMs() + (timeoutMs ?? Infinity);
     const patience = { deadlineAtMs, signal, outageMs: timeoutMs ?? this.internals.timeoutMs };
     const transact = (): Promise<Result> =>
-      this.client.transaction((tx) => work(new TransactionView(tx, this.takeCopy())), limitsOf(options));
+      runTransaction(this.client, (tx) => work(new TransactionView(tx, this.takeCopy())), limitsOf(options));
     const { finder, prefix } = this.internals;
+    noticeWrite(finder, "record");
     // The writes of one record take turns, because all but one would conflict.
     return await inQueue(finder, { name: prefix + key, runningMax: 1 }, patience, () =>
       inQueue(finder, { name: prefix + this.root, runningMax: CONCURRENT_WRITES_MAX }, patience, transact),

@@ -3,6 +3,7 @@
 // The table is applied to the backend's class, so a method needs no code of its own for that, and a
 // method without a row does not compile. call-order.ts does the waiting.
 
+import { untracked } from "../../forgotten-tx.ts";
 import type { CallOrder } from "./call-order.ts";
 import type { MinimalJob } from "./options.ts";
 
@@ -74,11 +75,14 @@ export function applyMethodOrder<Backend extends Record<Listed, Method>>(
   callsOf: (backend: Backend) => CallOrder,
 ): void {
   for (const [name, order] of Object.entries(METHOD_ORDER)) {
-    if (order === unordered) continue;
     const method: Method = prototype[name as Listed];
     async function inOrder(this: Backend, ...args: never[]): Promise<unknown> {
       return await order(callsOf(this), () => method.apply(this, args), ...args);
     }
-    Object.defineProperty(prototype, name, { value: inOrder, writable: true, configurable: true });
+    const call = order === unordered ? method : inOrder;
+    function asOwnWork(this: Backend, ...args: never[]): Promise<unknown> {
+      return untracked(() => call.apply(this, args));
+    }
+    Object.defineProperty(prototype, name, { value: asOwnWork, writable: true, configurable: true });
   }
 }

@@ -1,0 +1,93 @@
+// Notices a write inside a transaction's function that lacks its `tx`. Such a write commits by
+// itself, in every run. Programs also do that on purpose, so it only causes a warning.
+//
+// An AsyncLocalStorage tells the function's calls from concurrent ones. Before Node.js 24, an
+// enabled one triples the cost of each `await` in the process. There, only the first transactions
+// are tracked, none in production, and the storage is disabled whenever none of them runs.
+import { AsyncLocalStorage } from "node:async_hooks";
+import { warnWithCode } from "./warnings.ts";
+
+const CHEAP_FROM_NODE = 24;
+const COSTLY_TRANSACTIONS_MAX = 100;
+
+/** One run of a function. Timers and sockets may keep it for ever, so its end empties it. */
+interface Run {
+  active: { readonly tracker: WriteTracker; readonly outer: Run | undefined } | undefined;
+}
+
+const storage = new AsyncLocalStorage<Run | undefined>();
+/** By their `tx`. A function that never ends must not stay in memory. */
+const runs = new WeakMap<object, Run>();
+let activeRuns = 0;
+let transactions = 0;
+
+/** Tracks the runs of one transaction. */
+export class WriteTracker {
+  /** Shared by a client and its prefixes. */
+  readonly connection: object;
+  hasNoticed = false;
+  readonly #isEnabled = admitTransaction();
+
+  constructor(connection: object) {
+    this.connection = connection;
+  }
+
+  /** Calls the function, and tracks it until `endTracking`. */
+  track<Tx extends object, Result>(tx: Tx, work: (tx: Tx) => Result): Result {
+    if (!this.#isEnabled) return work(tx);
+    const run = { active: { tracker: this, outer: currentRun() } };
+    runs.set(tx, run);
+    activeRuns++;
+    return storage.run(run, work, tx);
+  }
+}
+
+function admitTransaction(): boolean {
+  if (Number.parseInt(process.versions.node) >= CHEAP_FROM_NODE) return true;
+  return ++transactions <= COSTLY_TRANSACTIONS_MAX && process.env["NODE_ENV"] !== "production";
+}
+
+export function endTracking(tx: object): void {
+  const run = runs.get(tx);
+  if (!run?.active) return;
+  run.active = undefined;
+  if (--activeRuns === 0) storage.disable();
+}
+
+/** For the library's own work, including all that it starts. */
+export function untracked<Result>(work: () => Result): Result {
+  return currentRun() ? storage.run(undefined, work) : work();
+}
+
+function currentRun(): Run | undefined {
+  return activeRuns === 0 ? undefined : storage.getStore();
+}
+
+/** For each kind of write, its name in the warning, and the remedy. */
+const WRITES = {
+  put: ["kv.put", "use tx.put"],
+  putJson: ["kv.putJson", "use tx.putJson"],
+  putMany: ["kv.putMany", "use tx.put"],
+  append: ["kv.append", "use tx.get and tx.put"],
+  expire: ["kv.expire", "use tx.get and tx.put"],
+  increment: ["kv.increment", "use tx.increment"],
+  delete: ["kv.delete", "use tx.delete"],
+  deleteMany: ["kv.deleteMany", "use tx.delete"],
+  deletePrefix: ["kv.deletePrefix", "use tx.delete"],
+  commit: ["kv.atomic or a nested kv.transaction", "make its changes with the outer tx"],
+  add: ["stream.add", "use tx.add(stream, value)"],
+  deleteStream: ["stream.delete", "call it before the transaction"],
+  record: ["a collection's insert, put, update or delete", "pass { tx }"],
+} as const;
+
+/** Call it before each write that the application asks for without a `tx`. */
+export function noticeWrite(connection: object, write: keyof typeof WRITES): void {
+  for (let run = currentRun()?.active; run; run = run.outer?.active) {
+    if (run.tracker.connection !== connection) continue;
+    run.tracker.hasNoticed = true;
+    const [call, remedy] = WRITES[write];
+    const effect = "It commits by itself, and again after each conflict";
+    const text = `${call} was called in a transaction's function, but without its tx. ${effect}`;
+    warnWithCode("HOLDFAST_WRITE_WITHOUT_TX", `${text}: ${remedy}, or move it after the transaction`);
+  }
+}

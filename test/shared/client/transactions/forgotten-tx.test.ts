@@ -1,0 +1,128 @@
+// Writes inside a transaction's function that lack its `tx`.
+import { AsyncLocalStorage } from "node:async_hooks";
+import { Queue } from "bullmq";
+import { beforeEach, expect, test, vi } from "vitest";
+import { bullmqBackend } from "../../../../shared/client/adapters/bullmq.ts";
+import type { KvClient, Transaction } from "../../../../shared/client/client.ts";
+import type * as Tracking from "../../../../shared/client/forgotten-tx.ts";
+import { advanceClockOf } from "../../../../shared/client/test-clock.ts";
+import * as warner from "../../../../shared/client/warnings.ts";
+import { opened, useDataDirectories } from "../../../coordinator/embedded/folders.ts";
+import { until } from "../../../support/polling.ts";
+import { declared, kv, prepared, useStore } from "../collections/users.ts";
+
+const HOUR_MS = 3_600_000;
+/** Including the repeated ones, which the process does not get. */
+let warnings: string[];
+
+useStore();
+useDataDirectories();
+beforeEach(() => {
+  warnings = [];
+  vi.spyOn(warner, "warnWithCode").mockImplementation((code, text) => void warnings.push(`${code} ${text}`));
+  pretendNode("24.0.0"); // earlier files may have run many transactions in this process
+  return () => vi.unstubAllEnvs();
+});
+
+function pretendNode(node: string): void {
+  const versions = { ...process.versions, node };
+  vi.spyOn(process, "versions", "get").mockReturnValue(versions);
+}
+
+test.for<[string, (kv: KvClient) => Promise<unknown>]>([
+  ["kv.put .* use tx.put", (kv) => kv.prefix("inner:").put("secret", "secret")],
+  ["kv.putJson", (kv) => kv.putJson("secret", 1)],
+  ["kv.putMany", (kv) => kv.putMany([["secret", "1"]])],
+  ["kv.increment", (kv) => kv.increment("secret")],
+  ["kv.deleteMany", (kv) => kv.deleteMany(["secret"])],
+  ["kv.deletePrefix", (kv) => kv.deletePrefix("secret~")],
+  ["kv.atomic", (kv) => kv.atomic().delete("secret").commit()],
+  ["nested kv.transaction", (kv) => kv.transaction((tx) => tx.delete("secret"))],
+  ["stream.add .* use tx.add", (kv) => kv.stream("secret").add(1)],
+  ["stream.delete", (kv) => kv.stream("secret").delete()],
+  ["delete .* pass { tx }", (kv) => declared({}, kv).delete("secret")],
+])("warns, without keys or values: %s", async ([pattern, write]) => {
+  if (pattern.includes("{ tx }")) await prepared({});
+  await kv.transaction(async (tx) => {
+    await tx.get("read");
+    await write(kv);
+  });
+  expect(warnings[0]).toMatch(new RegExp(`^HOLDFAST_WRITE_WITHOUT_TX .*${pattern}`));
+  expect(warnings[0]).not.toContain("secret");
+});
+
+test("writes with tx, reads, other clients and the library's own writes do not warn", async () => {
+  const other = await opened();
+  const users = await prepared({});
+  await kv.transaction(async (tx) => {
+    await users.delete("ann", { tx });
+    tx.add(kv.stream("log"), 1);
+    await kv.transaction((inner) => inner.get("read"));
+    await other.put("audit", "1");
+    const lock = await kv.lock("lock", { ttlMs: HOUR_MS });
+    await advanceClockOf(kv, 1); // renews it
+    await lock.release();
+    const queue = new Queue("mail", { connection: {} }, bullmqBackend(kv) as never);
+    await queue.add("welcome", {});
+    await queue.close();
+    await tx.commit();
+    await kv.put("after the commit", "1");
+  });
+  expect(warnings).toEqual([]);
+});
+
+test("concurrent calls, listeners and work that outlives the function do not warn", async () => {
+  const [kv, other] = [await opened(), await opened()];
+  using live = await kv.live({ prefix: "flag~" });
+  live.onChange(() => void kv.put("heard", "1"));
+  const isStored = (key: string): Promise<unknown> => until(key, async () => (await kv.get(key)) !== null);
+  const { late } = await kv.transaction(() => ({ late: isStored("heard").then(() => kv.put("late", "1")) }));
+  const running = kv.transaction(async () => {
+    await isStored("concurrent");
+    await other.put("flag~1", "1");
+    await late;
+  });
+  await kv.put("concurrent", "1");
+  await running;
+  expect(warnings).toEqual([]);
+});
+
+test("the write happens in each run, and no error claims that nothing was changed", async () => {
+  vi.spyOn(Math, "random").mockReturnValue(0); // no backoff
+  const failing = (end: (tx: Transaction) => unknown): Promise<unknown> =>
+    kv.transaction((tx) => kv.increment("runs").then(() => end(tx)));
+  await expect(failing((tx) => tx.get("balance").then(() => kv.increment("balance")))).rejects.toThrow(
+    /all 20 attempts; the transaction changed nothing\. .* without tx/,
+  );
+  const narrow = /; the transaction changed nothing$/;
+  await expect(failing((tx) => tx.increment("runs", 1, { max: 1 }))).rejects.toThrow(narrow);
+  await expect(failing(() => kv.atomic().check("runs", null).commit())).rejects.toThrow(narrow);
+  expect((await kv.get("runs"))?.text()).toBe("22");
+});
+
+test.for([
+  { node: "20.19.0", env: "development", earlier: 99, warns: true },
+  { node: "22.12.0", env: "development", earlier: 100, warns: false },
+  { node: "20.19.0", env: "production", earlier: 0, warns: false },
+  { node: "24.0.0", env: "production", earlier: 100, warns: true },
+])("Node.js $node in $env, after $earlier transactions, warns: $warns", async ({ node, env, earlier, warns }) => {
+  const copy = `../../../../shared/client/forgotten-tx.ts?${env}${earlier}`; // with its own count
+  const { WriteTracker, endTracking, noticeWrite } = (await import(copy)) as typeof Tracking;
+  pretendNode(node);
+  vi.stubEnv("NODE_ENV", env);
+  const [enable, disable] = (["run", "disable"] as const).map((name) => vi.spyOn(AsyncLocalStorage.prototype, name));
+  for (let left = earlier; left >= 0; left--) {
+    const tx = {};
+    new WriteTracker(kv).track(tx, () => left === 0 && noticeWrite(kv, "put"));
+    endTracking(tx);
+  }
+  expect(warnings.length > 0).toBe(warns);
+  for (const spy of [enable, disable]) expect(spy).toHaveBeenCalledTimes(earlier + Number(warns));
+});
+
+test("a process gets one warning for each code", () => {
+  vi.restoreAllMocks();
+  const emit = vi.spyOn(process, "emitWarning").mockReturnValue();
+  for (const text of ["first", "second"]) warner.warnWithCode("HOLDFAST_TEST", text);
+  expect(emit.mock.calls).toEqual([["holdfast: first", { code: "HOLDFAST_TEST" }]]);
+});
