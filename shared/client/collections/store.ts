@@ -7,7 +7,7 @@ import { monotonicMs } from "../../process/clock.ts";
 import { quotedKey } from "../../text.ts";
 import { CLIENT_INTERNALS, type ClientInternals } from "../connection/client-internals.ts";
 import { noticeWrite } from "../forgotten-tx.ts";
-import { runTransaction, type Transaction } from "../transaction.ts";
+import { continuing, runTransaction, type Transaction } from "../transaction.ts";
 import { limitsOf } from "./arguments.ts";
 import type { Client } from "./client.ts";
 import type { Declaration } from "./declaration.ts";
@@ -67,13 +67,16 @@ export class Store {
     // The default timeout does not limit the wait, so a bulk load may take any time.
     const deadlineAtMs = monotonicMs() + (timeoutMs ?? Infinity);
     const patience = { deadlineAtMs, signal, outageMs: timeoutMs ?? this.internals.timeoutMs };
+    const { finder, gate, prefix } = this.internals;
+    const client = continuing(this.client, gate);
     const transact = (): Promise<Result> =>
-      runTransaction(this.client, (tx) => work(new TransactionView(tx, this.takeCopy())), limitsOf(options));
-    const { finder, prefix } = this.internals;
+      runTransaction(client, (tx) => work(new TransactionView(tx, this.takeCopy())), limitsOf(options));
     noticeWrite(finder, "record");
     // The writes of one record take turns, because all but one would conflict.
-    return await inQueue(finder, { name: prefix + key, runningMax: 1 }, patience, () =>
-      inQueue(finder, { name: prefix + this.root, runningMax: CONCURRENT_WRITES_MAX }, patience, transact),
+    return await gate.hold(patience.outageMs, () =>
+      inQueue(finder, { name: prefix + key, runningMax: 1 }, patience, () =>
+        inQueue(finder, { name: prefix + this.root, runningMax: CONCURRENT_WRITES_MAX }, patience, transact),
+      ),
     );
   }
 

@@ -1,8 +1,10 @@
 // What the Redis port and the adapters need of a `KvClient`, and applications must not see.
+import type { CloseGate } from "../requests/close-gate.ts";
 import type { LeaderFinder } from "./leader-finder.ts";
 
 export interface ClientInternals {
   readonly finder: LeaderFinder;
+  readonly gate: CloseGate;
   readonly timeoutMs: number;
   /** What the client adds to every key. It counts towards the size limit of keys. */
   readonly prefix: string;

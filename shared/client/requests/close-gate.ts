@@ -1,0 +1,70 @@
+// Decides what a closing client still does. It refuses new calls at once. But a transaction or an
+// add that has begun needs further requests, and those pass until the gate is shut.
+import { KvError } from "../../errors.ts";
+import { monotonicMs } from "../../process/clock.ts";
+import { waitFor } from "../deadline.ts";
+
+export class CloseGate {
+  #state: "open" | "closing" | "shut" = "open";
+  #isContinuing = false;
+  #held = 0;
+  /** The longest timeout since no call was held. */
+  #patienceMs = 0;
+  #onEnd: (() => void) | undefined;
+
+  /** Whether a request that starts now is refused. */
+  get refuses(): boolean {
+    return this.#state !== "open" && (this.#state === "shut" || !this.#isContinuing);
+  }
+
+  get isContinuing(): boolean {
+    return this.#isContinuing;
+  }
+
+  /** @param start Synchronously starts a request for a call that has begun earlier. */
+  continue<Result>(start: () => Result): Result {
+    const wasContinuing = this.#isContinuing;
+    this.#isContinuing = true;
+    try {
+      return start();
+    } finally {
+      this.#isContinuing = wasContinuing;
+    }
+  }
+
+  /** Runs a call that `drain` waits for. @throws KvError SHUTTING_DOWN */
+  async hold<Result>(timeoutMs: number, call: () => Promise<Result>): Promise<Result> {
+    if (this.#state !== "open") throw clientClosed();
+    this.#held++;
+    this.#patienceMs = Math.max(this.#patienceMs, timeoutMs);
+    try {
+      return await call();
+    } finally {
+      if (--this.#held === 0) this.#patienceMs = 0;
+      this.#onEnd?.();
+    }
+  }
+
+  /**
+   * Refuses new calls, and waits for the held ones. It gives up if none of them ends within their
+   * longest timeout: a transaction's function may hang, or wait for `close` itself.
+   */
+  async drain(): Promise<void> {
+    this.#state = "closing";
+    while (this.#held > 0) {
+      const result = await waitFor({ deadlineAtMs: monotonicMs() + this.#patienceMs }, (done) => {
+        this.#onEnd = done;
+        return () => (this.#onEnd = undefined);
+      });
+      if (result !== "done") return;
+    }
+  }
+
+  shut(): void {
+    this.#state = "shut";
+  }
+}
+
+export function clientClosed(): KvError {
+  return new KvError("SHUTTING_DOWN", "the client is closed; nothing was sent", { final: true });
+}

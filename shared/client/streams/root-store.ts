@@ -1,0 +1,27 @@
+// Builds the `StreamStore` of a root client. Its requests belong to calls that have begun, so they
+// continue while the client closes.
+import type { ClientInternals } from "../connection/client-internals.ts";
+import type { OperationRunner } from "../requests/operation.ts";
+import { Pacer } from "../requests/pacer.ts";
+import { present } from "../results.ts";
+import { ChangeFeed } from "../watches/change-feed.ts";
+import { CONCURRENT_STREAMS_MAX, type StreamClient, type StreamStore } from "./store.ts";
+
+export function streamStoreOf(client: StreamClient, runner: OperationRunner, internals: ClientInternals): StreamStore {
+  const { finder, gate, timeoutMs, prefix: clientPrefix } = internals;
+  return {
+    client: {
+      get: (key, options) => gate.continue(() => client.get(key, options)),
+      put: (key, value, options) => gate.continue(() => client.put(key, value, options)),
+      delete: (key, options) => gate.continue(() => client.delete(key, options)),
+      scanPage: (options) => gate.continue(() => client.scanPage(options)),
+    },
+    pacer: new Pacer(CONCURRENT_STREAMS_MAX),
+    timeoutMs,
+    valueBytesMax: () => finder.valueBytesMax,
+    reserve: (request) => runner.reserve(request, clientPrefix),
+    commit: (request, options) =>
+      runner.run({ op: "atomic", ...request }, { ...options, isReserved: true }, present, clientPrefix),
+    feed: (prefix, listener) => new ChangeFeed(finder, { prefix, clientPrefix, siblings: true }, listener),
+  };
+}
