@@ -131,8 +131,9 @@ export class Scan implements AsyncGenerator<Item, void, undefined> {
     const options = this.#options;
     const message = scanMessage(options, Math.min(options.pageKeys ?? SCAN_LIMIT_DEFAULT, this.#left), this.#cursor);
     // `run` would read locally, too, but only after the costly AbortController is made.
-    const local = this.#runner.mayReadLocally(message, options) ? this.#runner.localReads : undefined;
-    const page = local?.scan(prefix === "" ? message : (withPrefix(message, prefix) as ScanMessage), prefix);
+    const whole = prefix === "" ? message : (withPrefix(message, prefix) as ScanMessage);
+    const local = this.#runner.mayReadLocally(whole, options) ? this.#runner.localReads : undefined;
+    const page = local?.scan(whole, prefix);
     return local && page ? local.deliver(toPage(page)) : this.#request(message, local !== undefined);
   }
 
