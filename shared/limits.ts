@@ -29,8 +29,13 @@ export const STORED_LINE_BYTES_MAX = JSON_GROWTH_MAX * (VALUE_BYTES_MAX_CEILING 
 /** Operations in one line. */
 export const BATCH_OPS_MAX = 4096;
 
-/** Distinct keys that a transaction changes. */
-export const ATOMIC_KEYS_MAX = 128;
+/** Distinct keys that a transaction changes. The cost of its journals is quadratic in them. */
+export const ATOMIC_KEYS_MAX = 512;
+/**
+ * The same for the batches of streams, queues and the Redis port, and the messages of one chunk.
+ * Servers of 0.7.0 take no more.
+ */
+export const ATOMIC_BATCH_KEYS = 128;
 /** Distinct keys that a transaction checks, whether or not it also changes them. */
 export const ATOMIC_CHECKED_KEYS_MAX: number = 1_000;
 /** Entries in a transaction's list of changes, and in its list of checks. Keys may repeat. */
@@ -284,7 +289,7 @@ assert(LEASE_MS < ELECTION_TIMEOUT_MS_MIN, "a lease expires before voters suppor
 assert(OPERATIONS_REMEMBERED_MS + DEADLINE_MS_MAX < TOMBSTONE_GC_AFTER_MS, "tombstones outlive retries");
 assert(IN_FLIGHT_MAX < OPERATIONS_REMEMBERED_MAX / 2, "operations in flight fit into one generation of outcomes");
 assert(ATOMIC_CHECKED_KEYS_MAX <= ATOMIC_CHANGES_MAX, "the list of checks has room for every checked key");
-assert(2 * RECORD_ENTRIES_MAX < ATOMIC_KEYS_MAX, "one commit can replace a record and all its entries");
+assert(2 * RECORD_ENTRIES_MAX < ATOMIC_BATCH_KEYS, "one commit can replace a record and all its entries");
 assert(PAGE_BYTES < BATCH_LINE_BYTES, "a page fits in a line");
 assert(SETTLE_MS_MAX < HOLD_MS_MAX, "settling ends before the hold does");
 assert(BATCH_LINE_BYTES <= lineBytesMax(VALUE_BYTES_MAX_DEFAULT), "a batch line is a legal line");

@@ -75,6 +75,11 @@ export function isAdd(change: AtomicChange): change is StreamAdd {
   return change.op === "add";
 }
 
+/** How many keys the changes write. An add writes a chunk beside its head. */
+export function writtenKeyCount(changes: readonly AtomicChange[]): number {
+  return new Set(changes.map(({ key }) => key)).size + changes.filter(isAdd).length;
+}
+
 /** How many messages the changes add to the stream with this head. */
 export function messageCount(changes: readonly AtomicChange[], head: string): number {
   return changes.reduce((sum, change) => sum + (isAdd(change) && change.key === head ? change.count : 0), 0);

@@ -11,6 +11,7 @@
 //   shell            coordinator/shell/commands/updates.ts, and the list in catalogue.ts
 //   REST             coordinator/http/keys.ts, with the schema of its body in schemas.ts
 import {
+  ATOMIC_BATCH_KEYS,
   CHANNEL_BYTES_MAX,
   DEADLINE_MS_MAX,
   EPOCH_MAX,
@@ -26,7 +27,7 @@ import {
   WEIGHT_MAX,
 } from "../limits.ts";
 import type { Application } from "../model/applications.ts";
-import type { AtomicChange, AtomicCheck } from "./atomic.ts";
+import { type AtomicChange, type AtomicCheck, writtenKeyCount } from "./atomic.ts";
 import type { WireMessage } from "./channels.ts";
 import type { Ballot, NodeId, OwnerId, WireValue } from "../model/record.ts";
 
@@ -215,6 +216,12 @@ const WATCHED = {
 /** The client numbers the watches of a connection. */
 const WATCH = { type: "integer" } as const;
 
+const MANY_CHANGES: Since = {
+  revision: 5,
+  when: (changes) => writtenKeyCount(changes as readonly AtomicChange[]) > ATOMIC_BATCH_KEYS,
+  what: `a transaction that changes more than ${ATOMIC_BATCH_KEYS} keys`,
+};
+
 export const OPERATIONS = {
   get: {
     kind: "read",
@@ -276,7 +283,12 @@ export const OPERATIONS = {
     access: "admin",
     fields: {
       checks: { type: "checks", optional: true, about: "keys with the versions that they must have; null: absent" },
-      changes: { type: "changes", optional: true, about: "puts, deletes and increments, applied in order" },
+      changes: {
+        type: "changes",
+        optional: true,
+        about: "puts, deletes and increments, applied in order",
+        since: MANY_CHANGES,
+      },
       timeoutMs: TIMEOUT,
       ...ATTEMPT,
     },

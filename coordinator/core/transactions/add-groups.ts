@@ -3,7 +3,7 @@
 //
 // A transaction that only adds to one stream joins another such transaction, if that is the last one
 // in the queue of the head. So it keeps its place, and shares the outcome, but for its ids.
-import { ATOMIC_BATCH_BYTES, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
+import { ATOMIC_BATCH_BYTES, ATOMIC_BATCH_KEYS } from "../../../shared/limits.ts";
 import { lockKey, streamOf } from "../../../shared/model/stream.ts";
 import { isAdd, messageCount } from "../../../shared/protocol/atomic.ts";
 import type { Epoch } from "../epoch.ts";
@@ -63,7 +63,7 @@ function join(transaction: LeaderTransaction, head: string, joining: AtomicOpera
   const { operation } = transaction;
   const changes = [...operation.changes, ...joining.changes];
   const bytes = operation.bytes + joining.bytes;
-  const fits = changes.length < ATOMIC_KEYS_MAX && bytes <= ATOMIC_BATCH_BYTES;
+  const fits = changes.length < ATOMIC_BATCH_KEYS && bytes <= ATOMIC_BATCH_BYTES;
   if (!fits || joining.deadline < operation.deadline || !transaction.isLastToWaitFor(head)) return false;
   // The keys get no member's operation id, because T10 would derive the wrong ids from the head.
   transaction.operation = { ...operation, changes, bytes, operation: "" };

@@ -27,6 +27,16 @@ const FLUSH_DELAY_MS = 5;
 /** Estimated overhead of a record, and of each key in it. */
 const RECORD_BYTES = 128;
 const KEY_BYTES = 16;
+/** A slot in the list of a record: four digits and a comma. */
+const SLOT_BYTES = 5;
+/**
+ * A transaction with records in more slots is wide. Each record lists all of them, so 512 short
+ * keys take over a megabyte, which no limit on keys and values counts. A batch of 128 keys, with
+ * the 16 checked slots that may take part, is narrow.
+ */
+const NARROW_SLOTS_MAX = 144;
+/** Wide transactions wait while the lists of the open ones are larger. */
+const WIDE_LISTS_BYTES_MAX = 4 * 1024 * 1024;
 
 interface OpenRecord {
   readonly record: JournalRecord;
@@ -55,6 +65,7 @@ export class Journals {
   /** Records in the cluster state that journals exist. Must precede the first record. */
   readonly announce: () => Future<KvError | undefined>;
   #isSweeping = false;
+  #wideListsBytes = 0;
   /** Committed transactions that wait for the next flush. */
   #waiting: Future<void>[] = [];
   #flushTimer: Timer | undefined;
@@ -120,11 +131,13 @@ export class Journals {
    *
    * A transaction that fills a journal by itself overtakes no other. Otherwise a series of them
    * could keep two journals full alternately, and starve one that needs both.
+   * @param records How many of the slots get a record.
    * @returns false if the deadline comes first
    */
-  *capacity(slots: readonly number[], { bytes, deadline }: AtomicOperation): Coroutine<boolean> {
+  *capacity(slots: readonly number[], records: number, { bytes, deadline }: AtomicOperation): Coroutine<boolean> {
     const { timers, ticks } = this.#epoch;
     const mustWait = (): boolean =>
+      (isWide(records) && this.#wideListsBytes > WIDE_LISTS_BYTES_MAX) ||
       slots.some((slot) => (this.#journals.get(slot)?.bytes ?? 0) > JOURNAL_BYTES_MAX) ||
       (bytes > JOURNAL_BYTES_MAX && this.#wouldOvertake(slots));
     if (!mustWait()) return true;
@@ -183,6 +196,7 @@ export class Journals {
     const id = format(record.id);
     const bytes = bytesOf(record);
     journal.bytes += bytes - (journal.records.get(id)?.bytes ?? 0);
+    if (!journal.records.has(id)) this.#wideListsBytes += wideListBytesOf(record);
     journal.records.set(id, { record, json: JSON.stringify(record), bytes });
   }
 
@@ -191,8 +205,10 @@ export class Journals {
     const name = format(id);
     for (const slot of slots) {
       const journal = this.#journals.get(slot);
-      if (!journal) continue;
-      journal.bytes -= journal.records.get(name)?.bytes ?? 0;
+      const open = journal?.records.get(name);
+      if (!journal || !open) continue;
+      journal.bytes -= open.bytes;
+      this.#wideListsBytes -= wideListBytesOf(open.record);
       journal.records.delete(name);
     }
     this.#notify();
@@ -270,8 +286,16 @@ export class Journals {
   }
 }
 
+export function isWide(slots: number): boolean {
+  return slots > NARROW_SLOTS_MAX;
+}
+
+function wideListBytesOf({ slots }: JournalRecord): number {
+  return isWide(slots.length) ? SLOT_BYTES * slots.length : 0;
+}
+
 function bytesOf(record: JournalRecord): number {
-  let bytes = RECORD_BYTES + record.slots.length;
+  let bytes = RECORD_BYTES + SLOT_BYTES * record.slots.length;
   for (const [key, value] of record.writes) bytes += KEY_BYTES + key.length + valueWeight(value);
   for (const key of record.checked) bytes += KEY_BYTES + key.length;
   return bytes;

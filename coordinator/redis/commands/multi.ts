@@ -2,7 +2,7 @@
 //
 // If that exceeds the limits of the cluster's transactions, EXEC falls back to running the commands
 // non-atomically. With WATCH it fails instead, because the watched keys could change in between.
-import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
+import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_BATCH_KEYS } from "../../../shared/limits.ts";
 import type { Reservation } from "../../../shared/net/memory-budget.ts";
 import { isTooLarge } from "../../../shared/protocol/atomic.ts";
 import type { Args } from "../arguments.ts";
@@ -122,7 +122,9 @@ async function runAll(requests: readonly Request[], session: RedisSession, tx: R
 /** An estimate that spares a bulk load a futile attempt. A script may only read its keys. */
 function mayFit(requests: readonly Request[]): boolean {
   const writes = requests.filter(({ command }) => command.writes === true && typeof command.keys !== "function");
-  return keysOf(writes).size <= ATOMIC_KEYS_MAX && keysOf(requests).size <= ATOMIC_CHECKED_KEYS_MAX + ATOMIC_KEYS_MAX;
+  return (
+    keysOf(writes).size <= ATOMIC_BATCH_KEYS && keysOf(requests).size <= ATOMIC_CHECKED_KEYS_MAX + ATOMIC_BATCH_KEYS
+  );
 }
 
 function keysOf(requests: readonly Request[]): ReadonlySet<string> {

@@ -7,7 +7,7 @@
 import type { Entry, Level } from "../../../shared/client/client.ts";
 import { conflictingKey, retryConflicts, SERIALIZED } from "../../../shared/client/requests/retry-conflicts.ts";
 import { KvError } from "../../../shared/errors.ts";
-import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
+import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_BATCH_KEYS } from "../../../shared/limits.ts";
 import type { Reservation } from "../../../shared/net/memory-budget.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import type { Args } from "../arguments.ts";
@@ -135,8 +135,8 @@ export class RedisTransaction {
       if (item !== undefined) await commitSingleKey(this.#target, key, item, checks.get(key));
       return;
     }
-    if (checks.size > ATOMIC_CHECKED_KEYS_MAX || changes.size > ATOMIC_KEYS_MAX)
-      throw tooLarge(`read ${ATOMIC_CHECKED_KEYS_MAX} keys and change ${ATOMIC_KEYS_MAX}`);
+    if (checks.size > ATOMIC_CHECKED_KEYS_MAX || changes.size > ATOMIC_BATCH_KEYS)
+      throw tooLarge(`read ${ATOMIC_CHECKED_KEYS_MAX} keys and change ${ATOMIC_BATCH_KEYS}`);
     const atomic = this.#target.kv.atomic();
     for (const [name, version] of checks) atomic.check(name, version ?? null);
     const written = new Map<string, Stored>();

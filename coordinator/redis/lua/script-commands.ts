@@ -3,7 +3,7 @@
 // The script has a working set of its own, so its writes are dropped if it fails. A value is copied
 // there when a command first names its key.
 import { checkKey } from "../../../shared/client/options.ts";
-import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
+import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_BATCH_KEYS } from "../../../shared/limits.ts";
 import { type Arg, type Args, parseInteger } from "../arguments.ts";
 import { type DataCommand, hasArity, keysIn } from "../commands/data-command.ts";
 import { PUBLISH } from "../commands/publish.ts";
@@ -44,7 +44,7 @@ const NO_SCRIPT = new Set(
   keys multi psubscribe pubsub punsubscribe quit reset scan script subscribe unsubscribe unwatch watch`.split(/\s+/),
 );
 
-const TOO_MANY_KEYS = `TOO_LARGE a script can read ${ATOMIC_CHECKED_KEYS_MAX} keys and change ${ATOMIC_KEYS_MAX}; nothing was done`;
+const TOO_MANY_KEYS = `TOO_LARGE a script can read ${ATOMIC_CHECKED_KEYS_MAX} keys and change ${ATOMIC_BATCH_KEYS}; nothing was done`;
 
 export class ScriptCommands {
   readonly workingSet: WorkingSet;
@@ -73,7 +73,7 @@ export class ScriptCommands {
     const { items, read } = this.workingSet;
     this.workingSet.checkDerived();
     if (read.size > ATOMIC_CHECKED_KEYS_MAX) throw new RedisError(TOO_MANY_KEYS);
-    if (command.writes === true && items.size > ATOMIC_KEYS_MAX && this.workingSet.changes().size > ATOMIC_KEYS_MAX)
+    if (command.writes === true && items.size > ATOMIC_BATCH_KEYS && this.workingSet.changes().size > ATOMIC_BATCH_KEYS)
       throw new RedisError(TOO_MANY_KEYS);
     return reply;
   }

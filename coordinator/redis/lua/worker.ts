@@ -7,7 +7,7 @@
 // application can store any text under a SHA-1. Its heap also has the garbage of earlier scripts.
 import { type MessagePort, parentPort, receiveMessageOnPort, workerData } from "node:worker_threads";
 import { KvError } from "../../../shared/errors.ts";
-import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
+import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_BATCH_KEYS } from "../../../shared/limits.ts";
 import type { Args } from "../arguments.ts";
 import type { Item } from "../keyspace/values.ts";
 import { type Items, WorkingSet } from "../keyspace/working-set.ts";
@@ -96,7 +96,7 @@ function runBatch({ scripts, items, waits = false, owner = "" }: ScriptRequest):
   let bytes = 0;
   for (const script of scripts) {
     const isFull =
-      bytes > PASSED_BYTES_MAX || changed.size > ATOMIC_KEYS_MAX || batch.read.size > ATOMIC_CHECKED_KEYS_MAX;
+      bytes > PASSED_BYTES_MAX || changed.size > ATOMIC_BATCH_KEYS || batch.read.size > ATOMIC_CHECKED_KEYS_MAX;
     if (isFull || missing.size > GUESSES_MAX) break;
     const outcome = run(script, { items, load }, owner);
     batch.add(outcome);

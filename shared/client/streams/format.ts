@@ -1,7 +1,7 @@
 // Packs messages into chunks, and reads them back. shared/model/stream.ts describes the keys.
 import { randomBytes } from "node:crypto";
 import { KvError } from "../../errors.ts";
-import { STREAM_NAME_BYTES_MAX } from "../../limits.ts";
+import { ATOMIC_BATCH_KEYS, STREAM_NAME_BYTES_MAX } from "../../limits.ts";
 import { utf8Bytes } from "../../model/record.ts";
 import { chunkOf, headKey, lastIdOf, parseHead } from "../../model/stream.ts";
 import type { StreamAdd } from "../../protocol/atomic.ts";
@@ -65,7 +65,7 @@ export function encodeChunks(commit: string, messages: readonly NewMessage[], va
     values.push(json);
     chunkBytes += bytes + 1;
     const next = messages[index + 1];
-    if (next?.ttlMs === ttlMs && chunkBytes + next.bytes <= bytesMax) continue;
+    if (next?.ttlMs === ttlMs && chunkBytes + next.bytes <= bytesMax && values.length < ATOMIC_BATCH_KEYS) continue;
     adds.push({ op: "add", key: headKey(stream), count: values.length, value: chunkOf(commit, values), ttlMs });
     [values, chunkBytes] = [[], 0];
   }

@@ -13,7 +13,7 @@ import {
 } from "../../../shared/client/collections/format.ts";
 import { retryTransient } from "../../../shared/client/requests/retry-transient.ts";
 import type { StandardSchema } from "../../../shared/client/schema.ts";
-import { ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
+import { ATOMIC_BATCH_KEYS } from "../../../shared/limits.ts";
 import { load } from "../../clients/packages.ts";
 import { type Answer, commitPairs } from "../everyday/stores.ts";
 import { inBatches } from "../load/turn-batches.ts";
@@ -122,7 +122,7 @@ async function commitAll(kv: KvClient, pairs: Generator<Pair>): Promise<void> {
   const commit = (some: readonly Pair[]): Promise<unknown> => retryTransient(() => commitPairs(kv, some), FILL_RETRIES);
   const caller = async (): Promise<void> => {
     const batch: Pair[] = [];
-    for (const pair of pairs) if (batch.push(pair) === ATOMIC_KEYS_MAX) await commit(batch.splice(0));
+    for (const pair of pairs) if (batch.push(pair) === ATOMIC_BATCH_KEYS) await commit(batch.splice(0));
     if (batch.length > 0) await commit(batch);
   };
   await Promise.all(Array.from({ length: FILL_IN_FLIGHT }, caller));

@@ -49,7 +49,7 @@ describe("kv.atomic", () => {
     expect([await textOf("counter"), await textOf("old")]).toEqual(["7", undefined]);
   });
 
-  test("checks 1,000 keys and changes 128 others, unless the last check fails", async () => {
+  test("checks 1,000 keys and changes 512 others, unless the last check fails", async () => {
     const checked = numbers(ATOMIC_CHECKED_KEYS_MAX).map((index) => `checked "${index}"`.padEnd(110, "é"));
     const changed = numbers(ATOMIC_KEYS_MAX).map((index) => `changed ${index}`);
     const putAll = (value: string): Atomic => {
@@ -90,10 +90,10 @@ describe("bad input gets one clear sentence, and nothing changes", () => {
   test.each([
     ["no change and no check", () => kv.atomic(), "BAD_REQUEST", "at least one check or change"],
     [
-      "129 changed keys",
+      "513 changed keys",
       () => numbers(ATOMIC_KEYS_MAX).reduce((atomic, index) => atomic.put(`a${index}`, "1"), base()),
       "BAD_REQUEST",
-      "can change at most 128 keys, this one changes 129",
+      "can change at most 512 keys, this one changes 513",
     ],
     [
       "1,001 checked keys",

@@ -1,7 +1,7 @@
 // Scripted scenarios for the leader of an embedded store (C18), and for its ways to write.
 import { ALONE_BEAT_MS } from "../../../coordinator/core/alone.ts";
 import { scanLocally } from "../../../coordinator/embedded/local-scan.ts";
-import { ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
+import { ATOMIC_BATCH_KEYS } from "../../../shared/limits.ts";
 import type { Message } from "../world/network.ts";
 import {
   A,
@@ -123,7 +123,7 @@ export const ALONE_SCRIPTS: Scripts = {
 
   "T15-durable": onStalledDisk({
     ...commitOf("1"),
-    checks: Array.from({ length: ATOMIC_KEYS_MAX }, (_, index) => ({ key: `key ${index}`, version: null })),
+    checks: Array.from({ length: ATOMIC_BATCH_KEYS }, (_, index) => ({ key: `key ${index}`, version: null })),
   }),
 
   "T15-predecessor": {

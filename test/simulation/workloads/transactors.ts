@@ -7,7 +7,7 @@
 //   spare 1, …     are never written: some transactions check all of them
 import type { AtomicMessage, OperationMessage } from "../../../shared/client/requests/retry.ts";
 import type { KvError } from "../../../shared/errors.ts";
-import { ATOMIC_KEYS_MAX, JOURNAL_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
+import { ATOMIC_BATCH_KEYS, JOURNAL_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
 import type { AtomicChange, AtomicCheck } from "../../../shared/protocol/atomic.ts";
 import type { WireValue } from "../../../shared/model/record.ts";
 import { textOf } from "../../../shared/model/value.ts";
@@ -37,7 +37,7 @@ const PAIR = ["left", "right"] as const;
 const COUNTERS = ["debit", "credit"] as const;
 const SEATS = Array.from({ length: 5 }, (_, index) => `seat ${index + 1}`);
 /** With them, a transaction checks more keys than it could change, in most slots. */
-const SPARES = Array.from({ length: ATOMIC_KEYS_MAX }, (_, index) => `spare ${index + 1}`);
+const SPARES = Array.from({ length: ATOMIC_BATCH_KEYS }, (_, index) => `spare ${index + 1}`);
 const TTLS_MS = [100, 500];
 /** What fills a large value, and its size. Two of each fill a journal, or nearly do. */
 const PADDINGS = [

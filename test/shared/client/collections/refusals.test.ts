@@ -188,13 +188,13 @@ test("a record has up to 1 MiB, and a larger one leaves nothing in its transacti
   expect(await users.count("all", {})).toBe(1);
 });
 
-test("records and their entries count towards the 128 keys of a transaction", async () => {
+test("records and their entries count towards the 512 keys of a transaction", async () => {
   const users = await prepared({ indexes: { all: {} } });
   const insert = (count: number): Promise<unknown> =>
     kv.transaction((tx) => Promise.all(names(count).map((id) => users.insert({ id }, { tx }))));
-  for (const count of [65, 1_100]) await expect(insert(count)).rejects.toThrow(tooLarge("concurrently without tx"));
-  await insert(64);
-  expect(await users.count("all", {})).toBe(64);
+  for (const count of [257, 1_100]) await expect(insert(count)).rejects.toThrow(tooLarge("concurrently without tx"));
+  await insert(256);
+  expect(await users.count("all", {})).toBe(256);
 });
 
 test.each(["app:notes", "my notes", "a/b", "a~"])(

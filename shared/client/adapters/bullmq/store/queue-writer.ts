@@ -11,7 +11,7 @@
 
 import { allSettled } from "../../../../all-settled.ts";
 import { KvError } from "../../../../errors.ts";
-import { ATOMIC_BATCH_BYTES, ATOMIC_KEYS_MAX } from "../../../../limits.ts";
+import { ATOMIC_BATCH_BYTES, ATOMIC_BATCH_KEYS } from "../../../../limits.ts";
 import { monotonicMs } from "../../../../process/clock.ts";
 import { sleep } from "../../../../process/timers.ts";
 import { Batcher, rejected } from "../../../requests/batcher.ts";
@@ -37,7 +37,7 @@ const ANNOUNCED = /^(?:wait|delayed)\/|^meta$/;
 /** Index keys, which have no value. */
 const PLACE = /~(?:wait|delayed|children|completed|failed)\//;
 /** Reserves capacity for the guard and the event keys. */
-const KEYS_MAX = ATOMIC_KEYS_MAX - 4;
+const KEYS_MAX = ATOMIC_BATCH_KEYS - 4;
 const RUNS_MAX = 100;
 /** After this many runs, mutations skip optional work, such as claiming the next job. */
 const CONTENDED_RUNS = 3;
@@ -252,8 +252,8 @@ export class QueueWriter {
     for (const [key, by] of increments) atomic.increment(key, by);
     for (const [queueKey, fields] of events) changesOf(queueKey).events.push(fields);
 
-    if (tx.hasMoreKeysThan(ATOMIC_KEYS_MAX - changes.size - 1))
-      throw new KvError("TOO_LARGE", `a transaction has at most ${ATOMIC_KEYS_MAX} keys; nothing was changed`);
+    if (tx.hasMoreKeysThan(ATOMIC_BATCH_KEYS - changes.size - 1))
+      throw new KvError("TOO_LARGE", `a transaction has at most ${ATOMIC_BATCH_KEYS} keys; nothing was changed`);
 
     const order = nextOrder();
     tx.order = order;
