@@ -45,7 +45,7 @@ function locking(random: Random): Scenario {
 
 /**
  * Clients move money between accounts, through the Redis port, while some slots have no majority
- * for a moment.
+ * for a moment, or move. Some of their commits have the most keys (payroll.ts).
  */
 function transferring(random: Random): Scenario {
   const timeoutMs = pick(random, [300, 1_000]);
@@ -57,6 +57,8 @@ function transferring(random: Random): Scenario {
     faultEveryMs: pick(random, [300, 1_000]),
     delayMsMax: pick(random, [3, 20]),
     downMsMax: 2_000,
+    spareNodes: 1,
+    changes: pick(random, [0, 3]),
   };
 }
 

@@ -1,28 +1,34 @@
 // Clients of the Redis port that move money between accounts, with MULTI and EXEC. Whatever fails,
-// the sum of all accounts stays 0, and no client reads another sum.
+// the sum of all accounts stays 0, and no client reads another sum. In between, they run a payroll.
 import { createContext } from "../../../coordinator/redis/context.ts";
 import { isFailure, type Reply } from "../../../coordinator/redis/resp.ts";
 import { RedisSession } from "../../../coordinator/redis/session.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import type { Application, ApplicationContext } from "./application.ts";
+import { Payroll } from "./payroll.ts";
 import { between, chance, type Random } from "../world/random.ts";
 
 const ACCOUNTS = ["alice", "bob", "carol", "dave"];
 const READS = 0.3;
+const PAYROLLS = 0.4;
 const AMOUNT_MAX = 100;
 
 export class Transfers implements Application {
   readonly keys = ACCOUNTS;
   violation: string | undefined;
   readonly #world: ApplicationContext["world"];
+  readonly #payroll: Payroll;
 
   constructor({ world }: ApplicationContext) {
     this.#world = world;
+    this.#payroll = new Payroll(world);
   }
 
   begin(kv: KvClient, number: number, random: Random): () => Promise<void> {
     const session = new RedisSession(createContext({ kv }), { id: number, peer: "simulated" });
+    const ofPayroll = this.#world.stream(`payroll ${number}`);
     return async () => {
+      if (chance(ofPayroll, PAYROLLS)) await this.#payroll.pay(kv, ofPayroll);
       const reads = chance(random, READS);
       const replies = await this.#exec(
         session,
@@ -34,7 +40,7 @@ export class Transfers implements Application {
   }
 
   judge(valueOf: (key: string) => unknown): string | undefined {
-    return wrongSumOf(ACCOUNTS.map(valueOf));
+    return wrongSumOf(ACCOUNTS.map(valueOf)) ?? this.#payroll.judge(valueOf);
   }
 
   #drawTransfer(random: Random): string[][] {
