@@ -36,6 +36,13 @@ describe("a program that uses all that is public", () => {
     expect(ordinary.filter(([, { value }]) => failed.test(JSON.stringify(value)))).toEqual([]);
   });
 
+  // Otherwise the record would keep a false error as the right answer.
+  test("finds nothing changed after a write that has failed", () => {
+    const read = Object.entries(today.answers).filter(([, { value }]) => "afterFailure" in Object(value));
+    expect(read.length).toBeGreaterThan(100);
+    expect(read.filter(([, { value }]) => Object(value).afterFailure !== null)).toEqual([]);
+  });
+
   test("gets the answers of the previous release, except for the intended differences", () => {
     expect(differences.filter(({ answer }) => !intended.includes(answer))).toEqual([]);
   });

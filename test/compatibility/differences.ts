@@ -7,7 +7,13 @@ export interface Intended {
   readonly answers: readonly string[];
 }
 
-export const INTENDED: readonly Intended[] = [];
+export const INTENDED: readonly Intended[] = [
+  {
+    reason: "a transaction whose function has committed does not report that it has failed",
+    answers: ["transaction that commits itself"],
+  },
+  { reason: "tx.get does not refuse a key that was put", answers: ["transaction that reads its own write"] },
+];
 
 /** The calls that write, by their owner. */
 const WRITERS = {

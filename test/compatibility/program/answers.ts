@@ -3,6 +3,7 @@
 // A feature is a name such as `KvClient.put` or `GET /keys ?limit`. `offer` takes those that are
 // read from the build. `use` is called by the code that makes a request, never by a list of claims.
 import { setTimeout as sleep } from "node:timers/promises";
+import { isDeepStrictEqual } from "node:util";
 
 export type Json = null | boolean | number | string | Json[] | { [name: string]: Json };
 
@@ -29,6 +30,18 @@ const offered = new Set<string>();
 const answers: Record<string, Report["answers"][string]> = {};
 export const fieldsSeen = new Set<string>();
 const used = new Set<string>();
+let readStore: ((key: string) => Promise<unknown>) | undefined;
+
+/** While `asks` runs, an answer with the outcome `failed` also has what `read` finds changed. */
+export async function readingAfterFailures(read: typeof readStore, asks: () => Promise<void>): Promise<void> {
+  readStore = read;
+  await asks().finally(() => (readStore = undefined));
+}
+
+function hasFailed(answer: unknown): answer is object {
+  const { rejects, throws } = Object(answer) as Record<string, { readonly outcome?: string } | undefined>;
+  return (rejects ?? throws)?.outcome === "failed";
+}
 
 export function offer(...features: string[]): void {
   for (const feature of features) offered.add(feature);
@@ -53,6 +66,7 @@ export function report(): Report {
 export async function ask(wanted: string, call: (key: string) => unknown): Promise<void> {
   let name = wanted;
   for (let count = 2; name in answers; count++) name = `${wanted} (${count})`;
+  const before = await readStore?.(name);
   let answer: (value: unknown) => void = () => {};
   const answered = new Promise((resolve) => (answer = resolve));
   const timer = setTimeout(answer, 2 * PATIENCE_MS, "<never ends>");
@@ -62,6 +76,10 @@ export async function ask(wanted: string, call: (key: string) => unknown): Promi
   const value = await answered;
   process.off("uncaughtException", crash);
   clearTimeout(timer);
+  if (readStore && hasFailed(value)) {
+    const after = await readStore(name);
+    Object.assign(value, { afterFailure: isDeepStrictEqual(before, after) ? null : { before, after } });
+  }
   answers[name] = { value: normalized(value), uses: [...used].sort() };
   used.clear();
 }

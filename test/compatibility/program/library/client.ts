@@ -2,7 +2,18 @@
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { inspect } from "node:util";
 import type { CommitOptions, Entry, KvClient, StandardSchema } from "../../../../shared/client/client.ts";
-import { all, ask, askOdd, askOddOptions, FAR_FUTURE, NON_ASCII, outcomeOf, PATIENCE_MS, TTL_MS } from "../answers.ts";
+import {
+  all,
+  ask,
+  askOdd,
+  askOddOptions,
+  FAR_FUTURE,
+  NON_ASCII,
+  outcomeOf,
+  PATIENCE_MS,
+  readingAfterFailures,
+  TTL_MS,
+} from "../answers.ts";
 import type { Cluster } from "../servers/cluster.ts";
 import type { Library } from "./tracking.ts";
 
@@ -23,11 +34,22 @@ export async function stored(kv: KvClient, key: string): Promise<unknown> {
   return entry && { ...JSON.parse(JSON.stringify(entry)), ttlMs: entry.ttlMs };
 }
 
+/** @param keysOf What a call may write. Default: its key, and the stream of that name. */
+export function checkingFailures(
+  kv: KvClient,
+  asks: (kv: KvClient) => Promise<void>,
+  keysOf = (key: string): string[] => [key, `${key}~head`],
+): Promise<void> {
+  const read = (name: string): Promise<unknown> =>
+    Promise.all(keysOf(name).map(async (key) => (await kv.get(key))?.toJSON()));
+  return readingAfterFailures(read, () => asks(kv));
+}
+
 export async function useClient(cluster: Cluster, library: Library): Promise<KvClient> {
   const root = await library["."].connect(cluster.address, { token: cluster.token, timeoutMs: PATIENCE_MS });
   await useConnect(cluster, library);
   await useHelpers(root.prefix("helpers:"), library);
-  await useWrites(root.prefix("writes:"));
+  await checkingFailures(root.prefix("writes:"), useWrites);
   await useReads(root.prefix("reads:"));
   await useScans(root.prefix("scans:"));
   await useLimits(root.prefix("limits:"));
@@ -129,7 +151,7 @@ async function useWrites(kv: KvClient): Promise<void> {
   await ask("increment by default", (key) => after(key, () => kv.increment(key)));
   await ask("increment by a bigint", (key) => after(key, () => kv.increment(key, 2n ** 62n)));
   await ask("increment beyond 2^53", (key) => after(key, () => kv.increment(key, Number.MAX_SAFE_INTEGER)));
-  await ask("increment of text", (key) => kv.put(key, "a").then(() => kv.increment(key)));
+  await ask("increment of text", (key) => after(key, () => kv.put(key, "a").then(() => kv.increment(key))));
   await askOdd("put of a value", (odd, key) => after(key, () => kv.put(key, odd)));
   await askOdd("putJson of a value", (odd, key) => after(key, () => kv.putJson(key, odd)));
   await askOdd("putJson of a field", (odd, key) => after(key, () => kv.putJson(key, { odd })));

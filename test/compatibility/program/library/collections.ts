@@ -2,7 +2,7 @@
 // themselves, so that their keys change no other answer.
 import type { Collection, CollectionProblem, KvClient, StandardSchema } from "../../../../shared/client/client.ts";
 import { all, ask, askOdd, askOddOptions, FAR_FUTURE, NON_ASCII, outcomeOf, PATIENCE_MS, TTL_MS } from "../answers.ts";
-import { stored, TIME_LIMITS } from "./client.ts";
+import { checkingFailures, stored, TIME_LIMITS } from "./client.ts";
 import { type Library, track } from "./tracking.ts";
 
 interface Issue {
@@ -139,7 +139,7 @@ export async function useCollections(library: Library): Promise<void> {
       const kv = root.prefix(`${key}:`);
       return await call(await withIssues(kv, 3), kv);
     });
-  await useOddValues(root.prefix("odd:"));
+  await checkingFailures(root.prefix("odd:"), useOddValues, () => ["issues::record:1", "issues::record:new"]);
   await root.close();
 }
 

@@ -2,16 +2,16 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Atomic, Change, KvClient, Watch } from "../../../../shared/client/client.ts";
 import { all, ask, askOdd, askOddOptions, eventually, FAR_FUTURE, NON_ASCII, outcomeOf, TTL_MS } from "../answers.ts";
-import { BYTES, NUMBER, TIME_LIMITS, stored } from "./client.ts";
+import { BYTES, checkingFailures, NUMBER, TIME_LIMITS, stored } from "./client.ts";
 import { track } from "./tracking.ts";
 
 export async function useObjects(kv: KvClient): Promise<void> {
-  await useAtomic(kv.prefix("atomic:"));
-  await useTransactions(kv.prefix("transactions:"));
-  await useLocks(kv.prefix("locks:"));
+  await checkingFailures(kv.prefix("atomic:"), useAtomic);
+  await checkingFailures(kv.prefix("transactions:"), useTransactions);
+  await checkingFailures(kv.prefix("locks:"), useLocks);
   await useWatches(kv.prefix("watches:"));
   await useLiveMaps(kv.prefix("live:"));
-  await useStreams(kv.prefix("streams:"));
+  await checkingFailures(kv.prefix("streams:"), useStreams);
 }
 
 async function useAtomic(kv: KvClient): Promise<void> {
@@ -24,8 +24,8 @@ async function useAtomic(kv: KvClient): Promise<void> {
     return [result, keys, await all(log.read({ after: 0, wait: false })), await outcomeOf(() => changes.commit())];
   });
   await ask("atomic of nothing", () => kv.atomic().commit());
-  await ask("atomic with a failed check", () => kv.atomic().check("a", null).put("d", "1").commit());
-  await ask("atomic beyond a bound", () => kv.atomic().increment("c", 9, { max: 5 }).commit());
+  await ask("atomic with a failed check", (key) => kv.atomic().check("a", null).put(key, "1").commit());
+  await ask("atomic beyond a bound", (key) => kv.atomic().put(key, "1").increment("c", 9, { max: 5 }).commit());
   await ask("atomic with a key twice", (key) => kv.atomic().put(key, "1").increment(key).commit());
   const changes: Record<string, (atomic: Atomic, key: string) => Atomic> = {
     "put with keepTtl": (atomic, key) => atomic.put(key, "6", { keepTtl: true }),
@@ -69,10 +69,16 @@ async function useTransactions(kv: KvClient): Promise<void> {
       tx.delete("old");
       tx.increment("c", 2, { max: 5 });
       tx.add(kv.stream("log"), NON_ASCII);
-      return [old, await outcomeOf(() => tx.get("a"))];
+      return [old, await outcomeOf(() => tx.get("c"))];
     }, TIME_LIMITS);
     return [result, await Promise.all(["old", "a", "b", "c"].map((key) => stored(kv, key)))];
   });
+  await ask("transaction that reads its own write", (key) =>
+    kv.transaction((tx) => {
+      tx.put(key, "1", { ttlMs: TTL_MS });
+      return tx.get(key);
+    }),
+  );
   await ask("transaction with a conflict", async (key) => {
     let runs = 0;
     await kv.transaction(async (tx) => {
