@@ -19,7 +19,7 @@ import type { DeleteOptions, LockOptions, PutOptions } from "./options.ts";
 import { isFinal, isRetryable } from "./requests/retry-transient.ts";
 import { type Deadline, pause, remainingMs } from "./deadline.ts";
 import { type TestClock, testClockOf } from "./test-clock.ts";
-import { untracked } from "./forgotten-tx.ts";
+import { untracked } from "./transactions/forgotten-tx.ts";
 
 export interface Store {
   put(key: string, value: string, options: PutOptions): Promise<{ readonly version: string }>;

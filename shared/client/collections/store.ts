@@ -6,7 +6,7 @@ import { KEY_BYTES_MAX, RECORD_ENTRIES_MAX } from "../../limits.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { quotedKey } from "../../text.ts";
 import { CLIENT_INTERNALS, type ClientInternals } from "../connection/client-internals.ts";
-import { noticeWrite } from "../forgotten-tx.ts";
+import { noticeWrite } from "../transactions/forgotten-tx.ts";
 import { continuing, runTransaction, type Transaction } from "../transaction.ts";
 import { limitsOf } from "./arguments.ts";
 import type { Client } from "./client.ts";

@@ -4,7 +4,7 @@ import { Queue } from "bullmq";
 import { beforeEach, expect, test, vi } from "vitest";
 import { bullmqBackend } from "../../../../shared/client/adapters/bullmq.ts";
 import type { KvClient, Transaction } from "../../../../shared/client/client.ts";
-import type * as Tracking from "../../../../shared/client/forgotten-tx.ts";
+import type * as Tracking from "../../../../shared/client/transactions/forgotten-tx.ts";
 import { advanceClockOf } from "../../../../shared/client/test-clock.ts";
 import * as warner from "../../../../shared/client/warnings.ts";
 import { opened, useDataDirectories } from "../../../coordinator/embedded/folders.ts";
@@ -106,7 +106,7 @@ test.for([
   { node: "20.19.0", env: "production", earlier: 0, warns: false },
   { node: "24.0.0", env: "production", earlier: 100, warns: true },
 ])("Node.js $node in $env, after $earlier transactions, warns: $warns", async ({ node, env, earlier, warns }) => {
-  const copy = `../../../../shared/client/forgotten-tx.ts?${env}${earlier}`; // with its own count
+  const copy = `../../../../shared/client/transactions/forgotten-tx.ts?${env}${earlier}`; // with its own count
   const { WriteTracker, endTracking, noticeWrite } = (await import(copy)) as typeof Tracking;
   pretendNode(node);
   vi.stubEnv("NODE_ENV", env);

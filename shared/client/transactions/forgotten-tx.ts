@@ -5,7 +5,7 @@
 // enabled one triples the cost of each `await` in the process. There, only the first transactions
 // are tracked, none in production, and the storage is disabled whenever none of them runs.
 import { AsyncLocalStorage } from "node:async_hooks";
-import { warnWithCode } from "./warnings.ts";
+import { warnWithCode } from "../warnings.ts";
 
 const CHEAP_FROM_NODE = 24;
 const COSTLY_TRANSACTIONS_MAX = 100;

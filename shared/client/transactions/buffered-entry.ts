@@ -1,10 +1,10 @@
 // What `tx.get` returns for a key that the transaction has written.
-import { badRequest } from "../errors.ts";
-import { wallClockMs } from "../process/clock.ts";
-import { dependsOnKey, type KeyChange } from "../protocol/atomic.ts";
-import { Entry } from "./entry.ts";
-import { UNCOMMITTED } from "./options.ts";
-import { testClockOf } from "./test-clock.ts";
+import { badRequest } from "../../errors.ts";
+import { wallClockMs } from "../../process/clock.ts";
+import { dependsOnKey, type KeyChange } from "../../protocol/atomic.ts";
+import { Entry } from "../entry.ts";
+import { UNCOMMITTED } from "../options.ts";
+import { testClockOf } from "../test-clock.ts";
 
 /**
  * The entry has both forms of its expiry, like a stored one. The local clock supplies the one that
