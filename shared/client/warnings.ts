@@ -3,7 +3,8 @@
 
 import { isObject } from "../json.ts";
 
-const warned = new Set<string>();
+/** The topics and codes that this process has had. */
+export const warned = new Set<string>();
 
 /** Warns once per topic and process. */
 export function warnOnce(topic: string, text: string): void {

@@ -6,20 +6,22 @@ import { bullmqBackend } from "../../../../shared/client/adapters/bullmq.ts";
 import type { KvClient, Transaction } from "../../../../shared/client/client.ts";
 import type * as Tracking from "../../../../shared/client/transactions/forgotten-tx.ts";
 import { advanceClockOf } from "../../../../shared/client/test-clock.ts";
-import * as warner from "../../../../shared/client/warnings.ts";
+import { warned } from "../../../../shared/client/warnings.ts";
 import { opened, useDataDirectories } from "../../../coordinator/embedded/folders.ts";
 import { until } from "../../../support/polling.ts";
 import { declared, kv, prepared, useStore } from "../collections/users.ts";
 
 const HOUR_MS = 3_600_000;
-/** Including the repeated ones, which the process does not get. */
 let warnings: string[];
 
 useStore();
 useDataDirectories();
 beforeEach(() => {
   warnings = [];
-  vi.spyOn(warner, "warnWithCode").mockImplementation((code, text) => void warnings.push(`${code} ${text}`));
+  warned.clear();
+  vi.spyOn(process, "emitWarning").mockImplementation((text, options) => {
+    warnings.push(`${options?.code} ${String(text)}`);
+  });
   pretendNode("24.0.0"); // earlier files may have run many transactions in this process
   return () => vi.unstubAllEnvs();
 });
@@ -41,12 +43,14 @@ test.for<[string, (kv: KvClient) => Promise<unknown>]>([
   ["stream.add .* use tx.add", (kv) => kv.stream("secret").add(1)],
   ["stream.delete", (kv) => kv.stream("secret").delete()],
   ["delete .* pass { tx }", (kv) => declared({}, kv).delete("secret")],
-])("warns, without keys or values: %s", async ([pattern, write]) => {
+])("warns once, without keys or values: %s", async ([pattern, write]) => {
   if (pattern.includes("{ tx }")) await prepared({});
   await kv.transaction(async (tx) => {
     await tx.get("read");
     await write(kv);
+    await kv.put("second", "1");
   });
+  expect(warnings).toHaveLength(1);
   expect(warnings[0]).toMatch(new RegExp(`^HOLDFAST_WRITE_WITHOUT_TX .*${pattern}`));
   expect(warnings[0]).not.toContain("secret");
 });
@@ -118,11 +122,4 @@ test.for([
   }
   expect(warnings.length > 0).toBe(warns);
   for (const spy of [enable, disable]) expect(spy).toHaveBeenCalledTimes(earlier + Number(warns));
-});
-
-test("a process gets one warning for each code", () => {
-  vi.restoreAllMocks();
-  const emit = vi.spyOn(process, "emitWarning").mockReturnValue();
-  for (const text of ["first", "second"]) warner.warnWithCode("HOLDFAST_TEST", text);
-  expect(emit.mock.calls).toEqual([["holdfast: first", { code: "HOLDFAST_TEST" }]]);
 });
