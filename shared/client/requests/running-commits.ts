@@ -15,14 +15,21 @@ interface Commit {
 }
 
 export class RunningCommits {
-  readonly #all = new GenerationalMap<AtomicRequest, Commit>();
+  /** Only a scan indexes them, so that commits without scans stay cheap. */
+  readonly #unindexed = new GenerationalMap<AtomicRequest, AtomicRequest>();
+  readonly #indexed = new GenerationalMap<AtomicRequest, Commit>();
   /** So that a sorted scan does not pay for the commits of other partitions. */
   readonly #byPartition = new GenerationalMap<string, Set<Commit>>();
   #latest = 0;
 
   add(request: AtomicRequest): void {
+    this.#unindexed.set(request, request);
+  }
+
+  #index(request: AtomicRequest): void {
+    this.#unindexed.delete(request);
     const commit = { request, number: ++this.#latest, waiters: undefined };
-    this.#all.set(request, commit);
+    this.#indexed.set(request, commit);
     for (const { key } of request.changes) {
       const partition = partitionKeyOf(key);
       if (partition) this.#byPartition.set(partition, (this.#byPartition.get(partition) ?? new Set()).add(commit));
@@ -30,8 +37,9 @@ export class RunningCommits {
   }
 
   delete(request: AtomicRequest): void {
-    const commit = this.#all.get(request) as Commit;
-    this.#all.delete(request);
+    if (this.#unindexed.delete(request)) return;
+    const commit = this.#indexed.get(request) as Commit;
+    this.#indexed.delete(request);
     for (const { key } of request.changes) {
       const partition = partitionKeyOf(key) ?? "";
       const commits = this.#byPartition.get(partition);
@@ -42,11 +50,13 @@ export class RunningCommits {
 
   /** Whether the scan has to wait. */
   touch(scan: ScanMessage): boolean {
-    return this.#all.size > 0 && this.#lastIn(scan, this.#latest) !== undefined;
+    if (this.#unindexed.size > 0) for (const request of this.#unindexed.values()) this.#index(request);
+    return this.#indexed.size > 0 && this.#lastIn(scan, this.#latest) !== undefined;
   }
 
   /** Does not wait for commits that begin later, so busy writers cannot starve the scan. */
   async ended(scan: ScanMessage, deadline: Deadline): Promise<WaitResult> {
+    if (!this.touch(scan)) return "done";
     const latest = this.#latest;
     for (let commit = this.#lastIn(scan, latest); commit; commit = this.#lastIn(scan, latest)) {
       const waiters = (commit.waiters ??= new Set());
@@ -62,7 +72,7 @@ export class RunningCommits {
   /** Commits mostly end in order, so a scan that waits for the last one is woken only once. */
   #lastIn({ prefix = "", from = "", to }: ScanMessage, numberMax: number): Commit | undefined {
     const partition = partitionKeyOf(prefix);
-    const commits = partition === undefined ? this.#all.values() : (this.#byPartition.get(partition) ?? []);
+    const commits = partition === undefined ? this.#indexed.values() : (this.#byPartition.get(partition) ?? []);
     const [start, end] = [prefix + from, to === undefined ? undefined : prefix + to];
     const isInRange = ({ key }: { readonly key: string }): boolean =>
       key.startsWith(prefix) && compareKeys(key, start) >= 0 && (end === undefined || compareKeys(key, end) < 0);
