@@ -40,6 +40,8 @@ const WIDE_LISTS_BYTES_MAX = 4 * 1024 * 1024;
 
 interface OpenRecord {
   readonly record: JournalRecord;
+  /** Names its transaction: a record keeps the id of the intent that it replaces (T12). */
+  readonly firstId: Version;
   /** Made once, because every write of the journal repeats it. */
   readonly json: string;
   /** Estimated. */
@@ -111,9 +113,9 @@ export class Journals {
    */
   *ended(slot: number, timeoutMs: number, isListed: (key: string) => boolean): Coroutine<boolean> {
     const { timers } = this.#epoch;
-    const records = (): string[] =>
-      [...(this.#journals.get(slot)?.records ?? [])].flatMap(([id, { record }]) =>
-        record.writes.some(([key]) => isListed(key)) ? [id] : [],
+    const records = (): Version[] =>
+      [...(this.#journals.get(slot)?.records ?? [])].flatMap(([, { record, firstId }]) =>
+        record.writes.some(([key]) => isListed(key)) ? [firstId] : [],
       );
     const open = records();
     const until = timers.now + timeoutMs;
@@ -182,7 +184,7 @@ export class Journals {
   }
 
   /** Takes effect with the next `store`. */
-  add(slot: number, record: JournalRecord): void {
+  add(slot: number, record: JournalRecord, firstId = record.id): void {
     const journal = this.#journals.get(slot) ?? {
       records: new Map<string, OpenRecord>(),
       bytes: 0,
@@ -197,7 +199,7 @@ export class Journals {
     const bytes = bytesOf(record);
     journal.bytes += bytes - (journal.records.get(id)?.bytes ?? 0);
     if (!journal.records.has(id)) this.#wideListsBytes += wideListBytesOf(record);
-    journal.records.set(id, { record, json: JSON.stringify(record), bytes });
+    journal.records.set(id, { record, firstId, json: JSON.stringify(record), bytes });
   }
 
   /** Takes effect with the next `store`. */

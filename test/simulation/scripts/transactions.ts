@@ -32,6 +32,25 @@ function putAfterFailover(cluster: ScriptedCluster, key: string): string {
 }
 
 export const TRANSACTION_SCRIPTS: Scripts = {
+  // The scan begins while the checked slots are confirmed. From then on a newer leader may change
+  // them, so the transaction has to come before the scan.
+  "T12-listing": {
+    run(cluster) {
+      const key = "list~a";
+      const checks = [0, 1, 2, 3, 4, 5, 6].map((slot) => ({ key: cluster.keyIn(slot), version: null }));
+      const committed = cluster.send({ ...putAll([key], "1"), checks });
+      cluster.runUntilSent(writes());
+      const release = cluster.hold(({ message }) => "reads" in message);
+      const scanned = cluster.send({ op: "scan", prefix: "list~" });
+      cluster.world.runFor(50);
+      cluster.delay(20, writes());
+      release();
+      return [resultOf(committed()), scanned()["keys"]];
+    },
+    withRule: ["ok", ["list~a"]],
+    withoutRule: ["ok", []],
+  },
+
   // One of two journals misses the transaction.
   T1: {
     copies: 1,
