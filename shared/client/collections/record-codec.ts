@@ -2,16 +2,18 @@
 //
 // The schema only ever gets parsed JSON, in writes as in reads. A write stores the schema's output,
 // and is refused unless that reads back unchanged.
-import { isDeepStrictEqual } from "node:util";
 import { badRequest, KvError } from "../../errors.ts";
 import { type Fields, fieldsIn, isObject, jsonIn } from "../../json.ts";
 import { quotedKey } from "../../text.ts";
 import { toJson } from "../json.ts";
 import { notJson, type StandardSchema, validated } from "../schema.ts";
 import type { RecordKey } from "./format.ts";
+import { depthOf, isSameJson, unshare } from "./trees.ts";
 
 const DATE_ADVICE = "JSON stores a Date as text, so the schema has to accept text there, as z.coerce.date() does";
 const OUTPUT_ADVICE = "The schema has to accept its own output, because that is what is stored";
+/** From this depth on, a RangeError of the schema is taken for a stack overflow. */
+const DEEP_LEVELS = 100;
 
 export interface Encoded {
   readonly text: string;
@@ -25,9 +27,13 @@ export function decode(schema: StandardSchema, { key, id }: RecordKey, text: str
     const json = jsonIn(text);
     if (json === undefined) throw notJson(key);
     const record = validated(schema, key, json);
-    if (isObject(record) && "id" in record && record.id === id) return record;
-    throw invalid({ key, id }, "lacks the id of its key: the schema needs a field id that keeps its text unchanged");
+    if (!isObject(record) || !("id" in record) || record.id !== id)
+      throw invalid({ key, id }, "lacks the id of its key: the schema needs a field id that keeps its text unchanged");
+    unshare(record, json);
+    return record;
   } catch (error) {
+    if (error instanceof RangeError && depthOf(jsonIn(text)) >= DEEP_LEVELS)
+      throw invalid({ key, id }, "is nested too deeply for its schema: flatten it");
     throw withDetails(error, { id });
   }
 }
@@ -44,7 +50,7 @@ export function encode(schema: StandardSchema, at: RecordKey, value: Fields): En
   const again = JSON.stringify(stored.record);
   if (again === stored.text) return stored;
   const [written, read] = [fieldsIn(stored.text), fieldsIn(again)];
-  const changed = Object.keys({ ...written, ...read }).find((name) => !isDeepStrictEqual(written[name], read[name]));
+  const changed = Object.keys({ ...written, ...read }).find((name) => !isSameJson(written[name], read[name]));
   if (changed === undefined) return stored;
   const advice = "let its transforms and defaults keep the schema's own output as it is";
   throw invalid(at, `would change at each read, in the field ${quotedKey(changed)}: ${advice}`);
@@ -76,14 +82,14 @@ export function encodePatch(schema: StandardSchema, at: RecordKey, text: string,
   // The schema may read another stored value as this one. An equal object may have newer fields.
   const isSet = (name: string): boolean =>
     Object.hasOwn(patch, name) && Object.hasOwn(wanted, name) && !isObject(wanted[name]);
-  const isChanged = (name: string): boolean => !old || isSet(name) || !isDeepStrictEqual(old[name], wanted[name]);
+  const isChanged = (name: string): boolean => !old || isSet(name) || !isSameJson(old[name], wanted[name]);
   const unstored = Object.keys(wanted).filter((name) => !Object.hasOwn(stored, name));
   // The second attempt also stores what the schema supplies, such as a default of the current time.
   for (const added of [unstored.filter((name) => Object.hasOwn(patch, name)), unstored]) {
     const replaced = [...names.filter(isChanged), ...added].map((name) => [name, wanted[name]]);
     const patched = JSON.stringify({ ...stored, ...Object.fromEntries(replaced) });
     const record = unlessInvalid(() => decode(schema, at, patched));
-    if (record && isDeepStrictEqual(jsonIn(JSON.stringify(record)), wanted)) return { text: patched, record };
+    if (record && isSameJson(jsonIn(JSON.stringify(record)), wanted)) return { text: patched, record };
   }
   throw invalid(at, "has a shape in which this update would not read back: put the whole record, or call rewrite()");
 }
