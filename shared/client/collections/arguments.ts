@@ -5,6 +5,7 @@ import { COLLECTION_NAME_BYTES_MAX, LIST_LIMIT_MAX } from "../../limits.ts";
 import { quotedKey } from "../../text.ts";
 import { encodeText } from "../key-parts.ts";
 import { checkOptions, checkText, type CommitOptions, kindOf, NO_OPTIONS } from "../options.ts";
+import { warnWithCode } from "../warnings.ts";
 import type { DeclaredIndex } from "./format.ts";
 import type { ListOptions, RecordWriteOptions, UpkeepOptions } from "./types.ts";
 
@@ -20,7 +21,7 @@ const OPTIONS = {
   find: RECORD,
   insert: WRITE,
   put: WRITE,
-  update: WRITE,
+  update: ["ignoreUndefined", ...WRITE],
   delete: RECORD,
   list: ["limit", "after", "reverse", ...RANGE],
   iterate: ["after", "reverse", ...RANGE],
@@ -34,7 +35,13 @@ const OPTIONS = {
   repair: UPKEEP,
 } as const;
 
-const TYPES = { after: "string", reverse: "boolean", limit: "number", onProgress: "function" } as const;
+const TYPES = {
+  after: "string",
+  reverse: "boolean",
+  ignoreUndefined: "boolean",
+  limit: "number",
+  onProgress: "function",
+} as const;
 
 export function checkCall(
   method: keyof typeof OPTIONS,
@@ -73,9 +80,28 @@ export function fieldsOf(what: string, given: unknown, names?: readonly string[]
   if (typeof fields["then"] === "function") throw badRequest(`${what} must not be a promise: await its work first`);
   // `insert(value, tx)` would otherwise commit outside the transaction.
   if (typeof fields["commit"] === "function") throw badRequest(`${what} must not be a transaction: pass { tx }`);
+  if (names && Symbol.iterator in given && Object.keys(given).length === 0)
+    warnWithCode(
+      "HOLDFAST_IGNORED_ENTRIES",
+      `${what} must be a plain object: a Map or URLSearchParams counts as empty`,
+    );
   const unknown = names && Object.keys(fields).find((name) => !names.includes(name));
   if (unknown === undefined) return fields;
   throw badRequest(`${what} cannot have ${quotedKey(unknown)}, only { ${names?.join(", ")} }`);
+}
+
+/** A record or a patch, of which only the own fields are read. It must have its data there. */
+export function recordOf(what: string, given: unknown): Fields {
+  const fields = fieldsOf(what, given);
+  if (!ArrayBuffer.isView(given) && (Object.keys(fields).length > 0 || !hidesData(fields))) return fields;
+  throw badRequest(`${what} must have its data in its own fields: convert a FormData or a Map with Object.fromEntries`);
+}
+
+/** Not every class does: an instance may be empty because all its fields are optional. */
+function hidesData(value: object): boolean {
+  if (Symbol.iterator in value || "toJSON" in value) return true;
+  const inherited = Object.entries(Object.getOwnPropertyDescriptors(Object.getPrototypeOf(value) ?? {}));
+  return inherited.some(([name, member]) => name !== "__proto__" && "get" in member);
 }
 
 /** @throws KvError also TOO_LARGE */

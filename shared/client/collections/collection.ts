@@ -6,12 +6,13 @@ import { badRequest, KvError } from "../../errors.ts";
 import type { Fields } from "../../json.ts";
 import { SCAN_LIMIT_DEFAULT } from "../../limits.ts";
 import { type CommitOptions, NO_OPTIONS } from "../options.ts";
-import { checkCall, checkId, checkName, fieldsOf, limitsOf } from "./arguments.ts";
+import { checkCall, checkId, checkName, fieldsOf, limitsOf, recordOf } from "./arguments.ts";
 import { audit, type Mode } from "./audit.ts";
 import type { Client } from "./client.ts";
 import { declarationOf } from "./declaration.ts";
 import { parseKey, type RecordKey, recordKey, recordPrefix, scopeOf } from "./format.ts";
 import { newId } from "./ids.ts";
+import { checkNames, computedPatch, givenPatch, warnOfErasure } from "./patches.ts";
 import { Queries } from "./queries.ts";
 import { decode, encode, encodePatch } from "./record-codec.ts";
 import { Store, type StoredRecord } from "./store.ts";
@@ -27,6 +28,10 @@ import type {
 import { clear, prepare, prune, rewrite } from "./upkeep.ts";
 import { type Expiry, textOf } from "./views.ts";
 import { duplicate, writeRecord } from "./write.ts";
+
+interface UpdateOptions extends RecordWriteOptions {
+  readonly ignoreUndefined?: boolean | undefined;
+}
 
 /** The methods that only the whole collection has. */
 interface Upkeep {
@@ -101,7 +106,7 @@ class TenantRecords {
 
   async insert(value: unknown, options: RecordWriteOptions = NO_OPTIONS): Promise<Fields> {
     checkCall("insert", options);
-    const { id = newId(), ...fields } = fieldsOf("a record", value);
+    const { id = newId(), ...fields } = recordOf("a record", value);
     const at = this.#at(id);
     const { text, record } = encode(this.#store.declaration.schema, at, { id, ...fields });
     await writeRecord(this.#store, at, options, (before) => {
@@ -120,15 +125,18 @@ class TenantRecords {
     return record;
   }
 
-  async update(id: string, patch: unknown, options: RecordWriteOptions = NO_OPTIONS): Promise<Fields | null> {
+  async update(id: string, patch: unknown, options: UpdateOptions = NO_OPTIONS): Promise<Fields | null> {
     checkCall("update", options);
     const at = this.#at(id);
-    const given = typeof patch === "function" ? undefined : { ...fieldsOf("a patch", patch) };
-    const computed = (text: string): Fields =>
-      fieldsOf("the result of update's function", (patch as (record: Fields) => unknown)(this.#decode({ at, text })));
+    const { schema } = this.#store.declaration;
+    const given = typeof patch === "function" ? undefined : givenPatch(patch, options.ignoreUndefined);
     const { after } = await writeRecord(this.#store, at, options, (before) => {
       if (!before) return undefined;
-      const patched = encodePatch(this.#store.declaration.schema, at, before.text, given ?? computed(before.text));
+      const { text } = before;
+      const fields = given ?? computedPatch(patch as (record: Fields) => unknown, this.#decode({ at, text }));
+      const patched = encodePatch(schema, at, text, fields);
+      checkNames(schema, fields, text, patched.text);
+      if (given && options.ignoreUndefined === undefined) warnOfErasure(given, text, patched.text);
       return { ...patched, expiry: expiryOf(options, before.expiry) };
     });
     return after?.record ?? null;

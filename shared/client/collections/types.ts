@@ -201,7 +201,7 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
    * @returns the new record, or null if the id has none
    * @throws KvError CONDITION_FAILED with `details.index` if a unique value is taken
    */
-  update<Result>(
+  update<Result, Ignores extends boolean | undefined = boolean | undefined>(
     id: Output["id"],
     // The compiler does not look for misspelt fields in a function's result. The first branch
     // refuses a wrong result, with a message about only its fields. Its template literal keeps
@@ -212,8 +212,16 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
           [Name in keyof Result]: Result[Name] extends RecordField<Output, Name> | undefined ? true : false;
         }[keyof Result]
       ? (record: Output) => { [Name in `${keyof Result & string}`]?: RecordField<Output, Name> }
-      : RecordPatch<Output> | ((record: Output) => Result & RecordPatch<Output>),
-    options?: RecordWriteOptions,
+      :
+          | RecordPatch<[Ignores] extends [true] ? Partial<Output> : Output>
+          | ((record: Output) => Result & RecordPatch<Output>),
+    options?: RecordWriteOptions & {
+      /**
+       * True skips the fields that are undefined in the patch, and false removes them. By default,
+       * they are removed with a warning. In the result of a function, undefined always removes.
+       */
+      readonly ignoreUndefined?: Ignores | undefined;
+    },
   ): Promise<Output | null>;
 
   /** Deletes a record with its index entries. */

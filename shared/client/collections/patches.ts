@@ -1,0 +1,76 @@
+// Turns the argument of `update` into the fields to replace, and notices a patch that would not do
+// what it says.
+import { badRequest } from "../../errors.ts";
+import { type Fields, fieldsIn, isObject } from "../../json.ts";
+import { quotedKey } from "../../text.ts";
+import type { StandardSchema } from "../schema.ts";
+import { warnWithCode } from "../warnings.ts";
+import { recordOf } from "./arguments.ts";
+import { declares } from "./probes.ts";
+import { isSameJson, ownField, unshare } from "./trees.ts";
+
+/** Those of MongoDB, which a schema that keeps unknown fields would store. */
+const OPERATOR = /^\$(set|unset|inc|push|pull|addToSet)$/;
+/** Each probe parses the record, and a patch from a request can have any number of names. */
+const PROBED_NAMES_MAX = 8;
+
+/** A copy, because the write runs later. */
+export function givenPatch(patch: unknown, ignoreUndefined = false): Fields {
+  const fields = Object.entries(recordOf("a patch", patch));
+  return Object.fromEntries(ignoreUndefined ? fields.filter(([, value]) => value !== undefined) : fields);
+}
+
+/** If the function returns its record, or a copy of it, the fields that it has deleted are removed. */
+export function computedPatch(compute: (record: Fields) => unknown, record: Fields): Fields {
+  unshare(record);
+  const had = { ...record };
+  const result = { ...recordOf("the result of update's function", compute(record)) };
+  const lacking = Object.keys(had).filter(
+    (name) => name !== "id" && had[name] !== undefined && !Object.hasOwn(result, name),
+  );
+  if (lacking.every((name) => !Object.hasOwn(record, name)))
+    return { ...Object.fromEntries(lacking.map((name) => [name, undefined])), ...result };
+  // As in `({ token, ...rest }) => rest`. But it may also be a patch that repeats some fields.
+  if ("id" in result && Object.keys(result).some((name) => name !== "id" && result[name] === had[name]))
+    warnWithCode(
+      "HOLDFAST_OMITTED_FIELD",
+      "update keeps the fields that its function leaves out: to remove one, return it as undefined",
+    );
+  return result;
+}
+
+/**
+ * @param before The stored JSON, and `after` what the patch makes of it.
+ * @throws KvError BAD_REQUEST for a path, such as `home.city`
+ */
+export function checkNames(schema: StandardSchema, patch: Fields, before: string, after: string): void {
+  const old = fieldsIn(before);
+  const added = Object.keys(patch).filter((name) => !Object.hasOwn(old, name));
+  if (added.length === 0) return;
+  const stored = fieldsIn(after);
+  const heads = added.map((name) => [name, /^[^.[]+(?=[.[])/.exec(name)?.[0]] as const);
+  for (const [name, head = ""] of heads.filter(([, first]) => first !== undefined).slice(0, PROBED_NAMES_MAX)) {
+    const isApplied = !Object.hasOwn(patch, head) && Object.hasOwn(old, head) && !isSameJson(old[head], stored[head]);
+    const isPath = isObject(ownField(stored, head)) || (!Object.hasOwn(stored, head) && declares(schema, after, head));
+    if (isPath && !isApplied && !declares(schema, after, name))
+      throw badRequest(`a patch cannot have the path ${quotedKey(name)}: replace ${quotedKey(head)} as a whole`);
+  }
+  const ignored = added.filter(
+    (name) => patch[name] !== undefined && (!Object.hasOwn(stored, name) || OPERATOR.test(name)),
+  );
+  if (ignored.slice(0, PROBED_NAMES_MAX).some((name) => !declares(schema, after, name)))
+    warnWithCode(
+      "HOLDFAST_UNKNOWN_FIELD",
+      "a patch of update has a field that the schema does not declare: correct its name, or leave it out",
+    );
+}
+
+/** An undefined value is often a field that a request did not have. */
+export function warnOfErasure(patch: Fields, before: string, after: string): void {
+  const unset = Object.keys(patch).filter((name) => patch[name] === undefined);
+  if (unset.length === 0) return;
+  const [old, stored] = [fieldsIn(before), fieldsIn(after)];
+  if (!unset.some((name) => Object.hasOwn(old, name) && !isSameJson(old[name], stored[name]))) return;
+  const advice = "pass { ignoreUndefined: true } to keep such fields, or false to remove them without this warning";
+  warnWithCode("HOLDFAST_UNDEFINED_ERASES", `update removes a field that is undefined in its patch: ${advice}`);
+}
