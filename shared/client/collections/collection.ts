@@ -12,6 +12,7 @@ import type { Client } from "./client.ts";
 import { declarationOf } from "./declaration.ts";
 import { parseKey, type RecordKey, recordKey, recordPrefix, scopeOf } from "./format.ts";
 import { newId } from "./ids.ts";
+import { checkLosses, checkReplacement, warnOfDefaultId, type Write } from "./losses.ts";
 import { checkNames, computedPatch, givenPatch, warnOfErasure } from "./patches.ts";
 import { Queries } from "./queries.ts";
 import { decode, encode, encodePatch } from "./record-codec.ts";
@@ -106,11 +107,16 @@ class TenantRecords {
 
   async insert(value: unknown, options: RecordWriteOptions = NO_OPTIONS): Promise<Fields> {
     checkCall("insert", options);
-    const { id = newId(), ...fields } = recordOf("a record", value);
-    const at = this.#at(id);
-    const { text, record } = encode(this.#store.declaration.schema, at, { id, ...fields });
+    const { id, ...fields } = recordOf("a record", value);
+    const at = this.#at(id === undefined ? newId() : id);
+    const { schema } = this.#store.declaration;
+    const { text, record } = encode(schema, at, { id: at.id, ...fields });
+    const write = { at, given: { id: at.id, ...fields }, after: { text, record } };
+    this.#examine(write);
+    if (id === undefined) warnOfDefaultId(schema, text);
     await writeRecord(this.#store, at, options, (before) => {
       if (before) throw duplicate(this.#store, "id");
+      checkReplacement(this.#store.declaration, write);
       return { text, expiry: expiryOf(options) };
     });
     return record;
@@ -121,7 +127,12 @@ class TenantRecords {
     const fields = fieldsOf("a record", value);
     const at = this.#at(fields["id"]);
     const { text, record } = encode(this.#store.declaration.schema, at, fields);
-    await writeRecord(this.#store, at, options, () => ({ text, expiry: expiryOf(options) }));
+    const write = { at, given: fields, after: { text, record } };
+    this.#examine(write);
+    await writeRecord(this.#store, at, options, (before) => {
+      checkReplacement(this.#store.declaration, write, before?.text);
+      return { text, expiry: expiryOf(options) };
+    });
     return record;
   }
 
@@ -136,6 +147,9 @@ class TenantRecords {
       const fields = given ?? computedPatch(patch as (record: Fields) => unknown, this.#decode({ at, text }));
       const patched = encodePatch(schema, at, text, fields);
       checkNames(schema, fields, text, patched.text);
+      const write = { at, given: fields, after: patched };
+      this.#examine(write);
+      checkReplacement(this.#store.declaration, write, text);
       if (given && options.ignoreUndefined === undefined) warnOfErasure(given, text, patched.text);
       return { ...patched, expiry: expiryOf(options, before.expiry) };
     });
@@ -199,6 +213,10 @@ class TenantRecords {
     checkCall(mode, options);
     const problems = audit(this.#store, this.#audited, mode, options);
     return await (mode === "repair" ? inSteps(mode, problems) : problems);
+  }
+
+  #examine(write: Write): void {
+    checkLosses(this.#store.declaration.schema, write);
   }
 
   #at(id: unknown): RecordKey {
