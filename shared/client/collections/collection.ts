@@ -217,6 +217,7 @@ class TenantRecords {
 
   #examine(write: Write): void {
     checkLosses(this.#store.declaration.schema, write);
+    this.#queries.unusualFields.learn(write);
   }
 
   #at(id: unknown): RecordKey {

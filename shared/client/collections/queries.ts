@@ -4,11 +4,13 @@
 // move within the page does not hide it. And a result only counts if the definition was the same
 // before and after its entries were read, because `prune` may have begun to delete them.
 import { badRequest, KvError } from "../../errors.ts";
-import { fieldsIn } from "../../json.ts";
+import { type Fields, fieldsIn } from "../../json.ts";
 import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../limits.ts";
 import { compareKeys, nextKey } from "../../model/record.ts";
 import { quotedKey } from "../../text.ts";
+import type { CommitOptions } from "../options.ts";
 import type { ScanPage } from "../results.ts";
+import { warnWithCode } from "../warnings.ts";
 import { limitsOf, scalarOf, whereOf } from "./arguments.ts";
 import type { Seen } from "./definition.ts";
 import {
@@ -21,14 +23,22 @@ import {
   SORTED_TEXT_BYTES,
   type StoredIndex,
 } from "./format.ts";
+import { readGuess } from "./guesses.ts";
+import { isMeant, otherSpellings, UnusualFields } from "./spellings.ts";
 import type { Store, StoredRecord } from "./store.ts";
 import type { ListOptions, RangeOptions, RecordPage } from "./types.ts";
 import { PlainView, textOf, type View } from "./views.ts";
+import { firstEntries } from "./walk.ts";
+
+/** The records on which a spelling may be confirmed. The first may be stray, or invalid. */
+const WITNESSES_MAX = 8;
 
 export interface Query {
   readonly scope: string;
   readonly name: string;
   readonly where: unknown;
+  /** No other spelling is tried. */
+  readonly isRespelt?: true;
 }
 
 /** A group of an index that was ready at one version of the definition. */
@@ -37,6 +47,17 @@ interface Group {
   /** Empty for null in a unique index, which has no entry. */
   readonly prefix: string;
   readonly version: string | undefined;
+  readonly values: Fields;
+}
+
+/** A group with another spelling of a query's values, and the ids in its first entries. */
+interface Guess extends Group {
+  readonly ids: readonly string[];
+}
+
+interface Confirmed {
+  readonly query: Query;
+  readonly record: StoredRecord;
 }
 
 interface Range {
@@ -50,25 +71,90 @@ interface Listed extends StoredRecord {
 }
 
 export class Queries {
+  readonly unusualFields: UnusualFields;
   readonly #store: Store;
   /** Saves a query its first round trip. */
   #last: Seen | undefined;
 
   constructor(store: Store) {
     this.#store = store;
+    this.unusualFields = new UnusualFields(store.declaration);
   }
 
   async find(view: View, query: Query, strayVersion?: string): Promise<StoredRecord | undefined> {
     const group = await this.#group(view, query, true);
     const { index, prefix: key } = group;
+    if (key === "") warnOfNull(index);
     const entry = key !== "" && this.#store.fits(key) ? await view.get(key) : undefined;
-    const [isCurrent, owner] = await Promise.all([
+    // A second try follows a stray entry, which must not hide another spelling.
+    const guesses = entry && strayVersion === undefined ? undefined : await this.#guessEntries(view, query, group);
+    const [isCurrent, owner, confirmed] = await Promise.all([
       this.#isCurrent(view, group),
       entry && this.#store.ownerOf(view, index, key, recordKey(query.scope, entry.text)),
+      guesses && this.#confirm(view, query, group, guesses),
     ]);
     // The value may have passed to another record between the two reads.
-    if (isCurrent && (owner || !entry || entry.version === strayVersion)) return owner;
+    if (isCurrent && (owner || !entry || entry.version === strayVersion)) return owner ?? confirmed?.record;
     return await this.find(view, query, entry?.version);
+  }
+
+  #guessEntries(view: View, query: Query, group: Group): Promise<Guess[]> {
+    return this.#guess(query, group, async (key) => {
+      const entry = await readGuess(this.#store.client, view, key);
+      return entry ? [entry.text] : [];
+    });
+  }
+
+  #guessGroups(query: Query, group: Group, limits: CommitOptions): Promise<Guess[]> {
+    return this.#guess(query, group, async (prefix) => {
+      const entries = await firstEntries(this.#store.client, { prefix, ...limitsOf(limits) }, WITNESSES_MAX);
+      return entries.map(textOf);
+    });
+  }
+
+  /** Reads all other spellings concurrently, and returns those that have entries. */
+  async #guess(query: Query, group: Group, idsIn: (prefix: string) => Promise<string[]>): Promise<Guess[]> {
+    if (query.isRespelt) return [];
+    const tried = new Set([group.prefix]);
+    const reads = otherSpellings(group.index.by, group.values).map(async (values) => {
+      const [prefix = ""] = groupsOf(query.scope, values, group.index);
+      if (tried.has(prefix) || !this.#store.fits(prefix)) return [];
+      tried.add(prefix);
+      const ids = await idsIn(prefix);
+      return ids.length > 0 ? [{ ...group, values, prefix, ids }] : [];
+    });
+    return (await Promise.all(reads)).flat();
+  }
+
+  /** The first guess that the schema confirms on one of its records. It takes one round trip. */
+  async #confirm(
+    view: View,
+    query: Query,
+    group: Group,
+    guesses: readonly Guess[],
+    limits: CommitOptions = {},
+  ): Promise<Confirmed | undefined> {
+    const { index, values } = group;
+    const reads = guesses.map(async ({ prefix, ids, values: spelt }) => {
+      const respelt = { ...query, where: spelt, isRespelt: true } as const;
+      const named = ids.map((id) => recordKey(query.scope, id));
+      let records: readonly (StoredRecord | undefined)[] = await this.#within(
+        view,
+        index,
+        { prefix, from: "", to: undefined },
+        named,
+      );
+      // The entries were stray, or their records have just moved.
+      if (records.length === 0)
+        records = index.unique ? [await this.find(view, respelt)] : (await this.list(respelt, limitsOf(limits))).items;
+      const record = records.find(
+        (one) => one && isMeant(this.#store.declaration.schema, index.by, one.text, values, spelt),
+      );
+      return record && { query: respelt, record };
+    });
+    const confirmed = (await Promise.all(reads)).find(Boolean);
+    if (!confirmed) this.unusualFields.explainMiss(index.by, values);
+    return confirmed;
   }
 
   async list(query: Query, options: ListOptions): Promise<RecordPage<StoredRecord>> {
@@ -85,11 +171,14 @@ export class Queries {
     do {
       const page = await client.scanPage({ ...scan, pageKeys, cursor });
       const named = page.entries.map((entry) => recordKey(query.scope, textOf(entry)));
-      const [isCurrent, records] = await Promise.all([
+      const isMiss = found.size + named.length === 0 && page.cursor === undefined;
+      const guesses = isMiss ? await this.#guessGroups(query, group, options) : undefined;
+      const [isCurrent, records, confirmed] = await Promise.all([
         this.#isCurrent(view, group),
         this.#within(view, group.index, scannedPart(range, page, reverse), named),
+        guesses && this.#confirm(view, query, group, guesses, options),
       ]);
-      if (!isCurrent) return await this.list(query, options);
+      if (!isCurrent || confirmed) return await this.list(confirmed?.query ?? query, options);
       for (const record of records) found.set(record.at.id, record);
       ({ cursor } = page);
       pageKeys = Math.min(2 * pageKeys, LIST_LIMIT_MAX); // to get past many stray entries
@@ -124,7 +213,12 @@ export class Queries {
     const view = new PlainView(client, options);
     const group = await this.#group(view, query, false);
     const { count } = await client.count({ ...rangeOf(group, options), ...limitsOf(options) });
-    return (await this.#isCurrent(view, group)) ? count : await this.count(query, options);
+    const guesses = count === 0 ? await this.#guessGroups(query, group, options) : undefined;
+    const [isCurrent, confirmed] = await Promise.all([
+      this.#isCurrent(view, group),
+      guesses && this.#confirm(view, query, group, guesses, options),
+    ]);
+    return isCurrent && !confirmed ? count : await this.count(confirmed?.query ?? query, options);
   }
 
   /** @throws KvError BAD_REQUEST, NOT_READY, CURSOR_EXPIRED, TOO_LARGE */
@@ -147,7 +241,7 @@ export class Queries {
     if (!index?.ready) throw definition.notBuilt(declared);
     if (!serves(index)) throw new KvError("CURSOR_EXPIRED", "after belongs to another index: begin at the first page");
     const [prefix = ""] = groupsOf(scope, values, index);
-    if (unique || this.#store.fits(prefix)) return { index, version, prefix };
+    if (unique || this.#store.fits(prefix)) return { index, version, prefix, values };
     throw new KvError("TOO_LARGE", `the values for the index ${name} need too long a key: shorten them`);
   }
 
@@ -156,6 +250,11 @@ export class Queries {
     if (view instanceof PlainView) this.#last = seen;
     return seen.version === version;
   }
+}
+
+function warnOfNull({ name }: StoredIndex): void {
+  const text = `find with null never matches, because the unique index ${name} exempts such records`;
+  warnWithCode("HOLDFAST_NULL_IN_UNIQUE", `${text}: make the field optional, and give it a default in the index`);
 }
 
 function rangeOf({ index, prefix }: Group, options: ListOptions): Range {

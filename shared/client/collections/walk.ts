@@ -2,11 +2,13 @@
 // is idempotent, and is repeated after a conflict or a failover.
 import { KvError } from "../../errors.ts";
 import { backoffMs } from "../deadline.ts";
-import type { CommitOptions } from "../options.ts";
+import type { Entry } from "../entry.ts";
+import type { CommitOptions, ScanOptions } from "../options.ts";
 import { CONCURRENT, retryConflicts } from "../requests/retry-conflicts.ts";
 import { isRetryable, retryTransient } from "../requests/retry-transient.ts";
 import { RUNS_MAX } from "../transaction.ts";
 import { limitsOf } from "./arguments.ts";
+import type { Client } from "./client.ts";
 import { DEFINITION_COPIES, type EntryKey, parseKey, type RecordKey, tenantOf } from "./format.ts";
 import { withDetails } from "./record-codec.ts";
 import type { Store } from "./store.ts";
@@ -71,6 +73,14 @@ async function visitAll(
   await Promise.all(Array.from({ length: CONCURRENT_VISITS }, work));
   if (errors.length > 0)
     throw errors.find((error) => error instanceof KvError && error.outcome === "unknown") ?? errors[0];
+}
+
+/** The first page of a scan that is not empty, or none. */
+export async function firstEntries(client: Client, scan: ScanOptions, pageKeys: number): Promise<readonly Entry[]> {
+  let page = await client.scanPage({ ...scan, pageKeys, values: true });
+  while (page.entries.length === 0 && page.cursor !== undefined)
+    page = await client.scanPage({ ...scan, pageKeys, values: true, cursor: page.cursor });
+  return page.entries;
 }
 
 /** How errors and problems name a record or an entry. */
