@@ -24,6 +24,7 @@ import {
   type StoredIndex,
 } from "./format.ts";
 import { readGuess } from "./guesses.ts";
+import { RangeBounds } from "./range-bounds.ts";
 import { isMeant, otherSpellings, UnusualFields } from "./spellings.ts";
 import type { Store, StoredRecord } from "./store.ts";
 import type { ListOptions, RangeOptions, RecordPage } from "./types.ts";
@@ -73,11 +74,13 @@ interface Listed extends StoredRecord {
 export class Queries {
   readonly unusualFields: UnusualFields;
   readonly #store: Store;
+  readonly #bounds: RangeBounds;
   /** Saves a query its first round trip. */
   #last: Seen | undefined;
 
   constructor(store: Store) {
     this.#store = store;
+    this.#bounds = new RangeBounds(store);
     this.unusualFields = new UnusualFields(store.declaration);
   }
 
@@ -162,7 +165,7 @@ export class Queries {
     const { limit = LIST_LIMIT_DEFAULT, reverse } = options;
     const view = new PlainView(client, options);
     const group = await this.#group(view, query, false, options.after ?? undefined);
-    const range = rangeOf(group, options);
+    const range = await this.#range(query, group, options);
     const scan = { ...range, ...limitsOf(options), reverse, values: true };
     // By id, because a record that moves can be met twice. One more shows that a next page exists.
     const found = new Map<string, Listed>();
@@ -212,7 +215,8 @@ export class Queries {
     const { client } = this.#store;
     const view = new PlainView(client, options);
     const group = await this.#group(view, query, false);
-    const { count } = await client.count({ ...rangeOf(group, options), ...limitsOf(options) });
+    const range = await this.#range(query, group, options);
+    const { count } = await client.count({ ...range, ...limitsOf(options) });
     const guesses = count === 0 ? await this.#guessGroups(query, group, options) : undefined;
     const [isCurrent, confirmed] = await Promise.all([
       this.#isCurrent(view, group),
@@ -243,6 +247,12 @@ export class Queries {
     const [prefix = ""] = groupsOf(scope, values, index);
     if (unique || this.#store.fits(prefix)) return { index, version, prefix, values };
     throw new KvError("TOO_LARGE", `the values for the index ${name} need too long a key: shorten them`);
+  }
+
+  async #range({ scope }: Query, group: Group, options: ListOptions): Promise<Range> {
+    const asGiven = rangeOf(group, options); // refuses an invalid bound before any read
+    const converted = await this.#bounds.converted({ ...group, scope }, options);
+    return converted === options ? asGiven : rangeOf(group, converted);
   }
 
   async #isCurrent(view: View, { version }: Group): Promise<boolean> {
