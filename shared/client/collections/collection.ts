@@ -12,6 +12,7 @@ import type { Client } from "./client.ts";
 import { declarationOf } from "./declaration.ts";
 import { parseKey, type RecordKey, recordKey, recordPrefix, scopeOf } from "./format.ts";
 import { newId } from "./ids.ts";
+import { Loop } from "./loops.ts";
 import { checkLosses, checkReplacement, warnOfDefaultId, type Write } from "./losses.ts";
 import { checkNames, computedPatch, givenPatch, warnOfErasure } from "./patches.ts";
 import { Queries } from "./queries.ts";
@@ -175,11 +176,19 @@ class TenantRecords {
   ): AsyncGenerator<Fields, void, undefined> {
     checkCall("iterate", options);
     let { after } = options;
-    do {
-      const page = await this.list(name, where, { ...options, after, limit: SCAN_LIMIT_DEFAULT });
-      yield* page.items;
-      after = page.next;
-    } while (after !== undefined);
+    let loop: Loop | undefined;
+    try {
+      do {
+        const query = { scope: this.#scope, name, where };
+        const page = await this.#queries.list(query, { ...options, after, limit: SCAN_LIMIT_DEFAULT });
+        after = page.next;
+        if (after !== undefined) loop ??= new Loop(this.#store.internals, page.range, options.reverse);
+        const unmet = page.items.filter(({ at, sortKey }) => loop?.admit(at.id, sortKey) ?? true);
+        yield* unmet.map((item) => this.#decode(item));
+      } while (after !== undefined);
+    } finally {
+      loop?.close();
+    }
   }
 
   async count(name: string, where: unknown, options: RangeOptions = NO_OPTIONS): Promise<number> {

@@ -24,6 +24,7 @@ import {
   type StoredIndex,
 } from "./format.ts";
 import { readGuess } from "./guesses.ts";
+import { isWithin, type Range } from "./loops.ts";
 import { RangeBounds } from "./range-bounds.ts";
 import { isMeant, otherSpellings, UnusualFields } from "./spellings.ts";
 import type { Store, StoredRecord } from "./store.ts";
@@ -61,14 +62,14 @@ interface Confirmed {
   readonly record: StoredRecord;
 }
 
-interface Range {
-  readonly prefix: string;
-  readonly from: string;
-  readonly to: string | undefined;
-}
-
 interface Listed extends StoredRecord {
   readonly sortKey: string;
+}
+
+export interface Page extends RecordPage<Listed> {
+  readonly index: StoredIndex;
+  /** Of this page and all later ones. */
+  readonly range: Range;
 }
 
 export class Queries {
@@ -160,7 +161,7 @@ export class Queries {
     return confirmed;
   }
 
-  async list(query: Query, options: ListOptions): Promise<RecordPage<StoredRecord>> {
+  async list(query: Query, options: ListOptions): Promise<Page> {
     const { client } = this.#store;
     const { limit = LIST_LIMIT_DEFAULT, reverse } = options;
     const view = new PlainView(client, options);
@@ -189,16 +190,12 @@ export class Queries {
     const sorted = [...found.values()].sort((one, other) => compareKeys(one.sortKey, other.sortKey));
     const items = (reverse ? sorted.reverse() : sorted).slice(0, limit);
     const last = found.size > limit ? items.at(-1) : undefined;
-    return { items, next: last && cursorAt(group.index, last.sortKey) };
+    return { items, next: last && cursorAt(group.index, last.sortKey), index: group.index, range };
   }
 
   /** Reads records, and returns those whose place is now in the range. */
-  async #within(
-    view: View,
-    index: StoredIndex,
-    { prefix, from, to }: Range,
-    named: readonly RecordKey[],
-  ): Promise<Listed[]> {
+  async #within(view: View, index: StoredIndex, range: Range, named: readonly RecordKey[]): Promise<Listed[]> {
+    const { prefix } = range;
     const values = await this.#store.readRecords(view, named);
     return named.flatMap((at, place) => {
       const text = values[place]?.text;
@@ -206,8 +203,7 @@ export class Queries {
       const entry = [...entriesOf(at, fieldsIn(text), [index]).keys()].find((key) => key.startsWith(prefix));
       if (entry === undefined) return [];
       const sortKey = entry.slice(prefix.length);
-      const isWithin = compareKeys(sortKey, from) >= 0 && (to === undefined || compareKeys(sortKey, to) < 0);
-      return isWithin ? [{ at, text, sortKey }] : [];
+      return isWithin(range, sortKey) ? [{ at, text, sortKey }] : [];
     });
   }
 

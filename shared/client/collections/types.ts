@@ -238,7 +238,7 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
     options?: ListOptions<IndexBound<Output, Indexes[Name]>>,
   ): Promise<RecordPage<Output>>;
 
-  /** Yields the records of all pages of `list`. */
+  /** Yields the records of all pages of `list`. One that this client moves ahead is not repeated. */
   iterate<Name extends keyof Indexes & string>(
     index: Name,
     where: IndexWhere<Output, Indexes[Name]>,

@@ -6,6 +6,7 @@ import { quotedKey } from "../../text.ts";
 import type { Seen } from "./definition.ts";
 import { entriesOf, type RecordKey, type StoredIndex } from "./format.ts";
 import { noteUniqueEntry } from "./guesses.ts";
+import { reportMove } from "./loops.ts";
 import { withDetails } from "./record-codec.ts";
 import type { Store } from "./store.ts";
 import type { RecordOptions } from "./types.ts";
@@ -71,6 +72,7 @@ async function replace(
   view.set(at.key, after);
   const entry = after && { text: at.id, expiry: after.expiry };
   for (const key of changing.keys()) view.set(key, wanted.has(key) ? entry : undefined);
+  reportMove(store.internals, at.id, old, wanted);
 }
 
 /** It names neither the value, which may be secret, nor the other record. */
