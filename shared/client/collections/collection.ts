@@ -4,7 +4,7 @@
 // This file has the methods, on untyped records. types.ts documents them, with their public types.
 import { badRequest, KvError } from "../../errors.ts";
 import type { Fields } from "../../json.ts";
-import { SCAN_LIMIT_DEFAULT } from "../../limits.ts";
+import { LIST_LIMIT_DEFAULT, SCAN_LIMIT_DEFAULT } from "../../limits.ts";
 import { type CommitOptions, NO_OPTIONS } from "../options.ts";
 import { checkCall, checkId, checkName, fieldsOf, limitsOf, recordOf } from "./arguments.ts";
 import { audit, type Mode } from "./audit.ts";
@@ -15,7 +15,7 @@ import { newId } from "./ids.ts";
 import { Loop } from "./loops.ts";
 import { checkLosses, checkReplacement, warnOfDefaultId, type Write } from "./losses.ts";
 import { checkNames, computedPatch, givenPatch, warnOfErasure } from "./patches.ts";
-import { Queries } from "./queries.ts";
+import { cursorAt, Queries } from "./queries.ts";
 import { decode, encode, encodePatch } from "./record-codec.ts";
 import { Store, type StoredRecord } from "./store.ts";
 import type {
@@ -29,6 +29,7 @@ import type {
 } from "./types.ts";
 import { clear, prepare, prune, rewrite } from "./upkeep.ts";
 import { type Expiry, textOf } from "./views.ts";
+import { locate } from "./walk.ts";
 import { duplicate, writeRecord } from "./write.ts";
 
 interface UpdateOptions extends RecordWriteOptions {
@@ -165,8 +166,22 @@ class TenantRecords {
 
   async list(name: string, where: unknown, options: ListOptions = NO_OPTIONS): Promise<RecordPage<Fields>> {
     checkCall("list", options);
-    const { items, next } = await this.#queries.list({ scope: this.#scope, name, where }, options);
-    return { items: items.map((item) => this.#decode(item)), next };
+    const { limit = LIST_LIMIT_DEFAULT } = options;
+    const items: Fields[] = [];
+    let { after } = options;
+    // Further records take the places of those that went to onInvalid.
+    do {
+      const page = await this.#queries.list({ scope: this.#scope, name, where }, { ...options, after });
+      const listed = new Set(items.map(({ id }) => id));
+      const unread = page.items.filter(({ at }) => !listed.has(at.id));
+      after = page.next;
+      while (unread.length > 0 && items.length < limit) {
+        const taken = unread.splice(0, limit - items.length);
+        items.push(...(await this.#decodeValid(taken)));
+        after = unread.length > 0 ? cursorAt(page.index, taken.at(-1)?.sortKey ?? "") : page.next;
+      }
+    } while (after !== undefined && items.length < limit);
+    return { items, next: after };
   }
 
   async *iterate(
@@ -184,7 +199,7 @@ class TenantRecords {
         after = page.next;
         if (after !== undefined) loop ??= new Loop(this.#store.internals, page.range, options.reverse);
         const unmet = page.items.filter(({ at, sortKey }) => loop?.admit(at.id, sortKey) ?? true);
-        yield* unmet.map((item) => this.#decode(item));
+        yield* await this.#decodeValid(unmet);
       } while (after !== undefined);
     } finally {
       loop?.close();
@@ -201,7 +216,7 @@ class TenantRecords {
     const { client, root } = this.#store;
     for await (const entry of client.scan({ prefix: recordPrefix(this.#scope), values: true, ...limitsOf(options) })) {
       const at = parseKey(root, entry.key);
-      if (at && "id" in at) yield this.#decode({ at, text: textOf(entry) });
+      if (at && "id" in at) for (const record of await this.#decodeValid([{ at, text: textOf(entry) }])) yield record;
     }
   }
 
@@ -232,6 +247,20 @@ class TenantRecords {
   #at(id: unknown): RecordKey {
     checkId(id);
     return recordKey(this.#scope, id);
+  }
+
+  /** Passes over the records that the schema refuses, if the collection has `onInvalid`. */
+  async #decodeValid(stored: readonly StoredRecord[]): Promise<Fields[]> {
+    const { onInvalid } = this.#store.declaration;
+    const records: Fields[] = [];
+    for (const one of stored)
+      try {
+        records.push(this.#decode(one));
+      } catch (error) {
+        if (!onInvalid || !(error instanceof KvError) || error.code !== "INVALID_VALUE") throw error;
+        await onInvalid(new KvError(error.code, error.message, { ...locate(this.#store, one.at), ...error.details }));
+      }
+    return records;
   }
 
   #decode({ at, text }: StoredRecord): Fields {

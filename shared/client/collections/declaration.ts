@@ -1,5 +1,5 @@
 // Validates the arguments of `kv.collection`, and brings its indexes into their stored form.
-import { badRequest } from "../../errors.ts";
+import { badRequest, type KvError } from "../../errors.ts";
 import { type Fields, isObject } from "../../json.ts";
 import { COLLECTION_INDEXES_MAX, INDEX_FIELDS_MAX, INDEX_NAME_CHARS_MAX } from "../../limits.ts";
 import { quotedKey } from "../../text.ts";
@@ -14,6 +14,7 @@ export interface Declaration {
   readonly schema: StandardSchema;
   readonly indexes: readonly DeclaredIndex[];
   readonly version: number;
+  readonly onInvalid: ((error: KvError) => unknown) | undefined;
 }
 
 /** @throws KvError BAD_REQUEST, TOO_LARGE */
@@ -24,11 +25,12 @@ export function declarationOf(name: string, options: unknown): Declaration {
     throw badRequest(
       `rename the collection ${quotedKey(name)}: use letters, digits and _-.@+, or kv.prefix for a namespace`,
     );
-  const given = fieldsOf("the options of collection", options, ["schema", "unique", "indexes", "version"]);
-  const { schema, unique = {}, indexes: sorted = {}, version = 0 } = given;
+  const given = fieldsOf("the options of collection", options, ["schema", "unique", "indexes", "version", "onInvalid"]);
+  const { schema, unique = {}, indexes: sorted = {}, version = 0, onInvalid } = given;
   checkSchema(schema);
   if (typeof version !== "number" || !Number.isSafeInteger(version) || version < 0)
     throw badRequest("version must be a whole number from 0 on");
+  if (onInvalid !== undefined && typeof onInvalid !== "function") throw badRequest("onInvalid must be a function");
   const indexes = [
     ...Object.entries(fieldsOf("unique", unique)).map(([index, by]) => uniqueIndex(index, by)),
     ...Object.entries(fieldsOf("indexes", sorted)).map(([index, fields]) => sortedIndex(index, fields)),
@@ -38,7 +40,7 @@ export function declarationOf(name: string, options: unknown): Declaration {
   indexes.forEach(checkIndex);
   const twice = repeated(indexes.map((index) => index.name));
   if (twice !== undefined) throw badRequest(`both unique and indexes have an index ${twice}: rename one`);
-  return { name, schema, indexes, version };
+  return { name, schema, indexes, version, onInvalid: onInvalid as Declaration["onInvalid"] };
 }
 
 function uniqueIndex(name: string, fields: unknown): DeclaredIndex {

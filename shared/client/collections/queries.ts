@@ -295,7 +295,7 @@ function boundOf({ sort }: StoredIndex, name: "from" | "to", { [name]: value }: 
   throw new KvError("TOO_LARGE", `an index sorts text by its first ${SORTED_TEXT_BYTES} bytes: shorten ${name}`);
 }
 
-function cursorAt({ number }: StoredIndex, sortKey: string): string {
+export function cursorAt({ number }: StoredIndex, sortKey: string): string {
   return `${number}.${Buffer.from(sortKey).toString("base64url")}`;
 }
 

@@ -3,6 +3,7 @@
 // `Input` is what the schema accepts, and `Output` what it returns: a record. `Indexes` and
 // `Unique` are the literal types of those two options. Where `Output` is a union, `extends unknown`
 // takes each member by itself. The package exports every type of this file, so none can be renamed.
+import type { KvError } from "../../errors.ts";
 import type { CommitOptions } from "../options.ts";
 import type { StandardSchema } from "../schema.ts";
 import type { Transaction } from "../transaction.ts";
@@ -23,6 +24,11 @@ export interface CollectionOptions<Input, Output, Indexes, Unique> {
    * `prune`, that code cannot write at all. Both are OUTDATED. Default: 0.
    */
   readonly version?: number | undefined;
+  /**
+   * Gets the INVALID_VALUE of each stored record that `list`, `iterate` or `all` meets, with its
+   * `details.id`. They await it, and pass over the record. By default they throw, as `get` does.
+   */
+  readonly onInvalid?: ((error: KvError) => unknown) | undefined;
 }
 
 export interface SortedIndex<Output> {
