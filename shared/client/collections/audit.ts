@@ -12,6 +12,7 @@ import type { CommitOptions } from "../options.ts";
 import { Transaction } from "../transaction.ts";
 import { limitsOf } from "./arguments.ts";
 import type { Seen } from "./definition.ts";
+import { EmptyFields } from "./drift.ts";
 import { entriesOf, type EntryKey, type RecordKey, recordKey, type StoredIndex } from "./format.ts";
 import { decode, invalid } from "./record-codec.ts";
 import type { Store } from "./store.ts";
@@ -44,12 +45,15 @@ export async function audit(
     for (const { problem } of await confirmed(store, mode, options, examine))
       if (problems.length < COLLECTION_PROBLEMS_MAX) problems.push(problem);
   };
+  const emptyFields = new EmptyFields(store.declaration);
   await walk(store, options, {
     prefix,
     // An unfinished build may have passed the record before it was restored.
-    onRecord: (at) => report((view) => examineRecord(store, view, at, ({ ready }) => ready || mode === "repair")),
+    onRecord: (at) =>
+      report((view) => examineRecord(store, view, at, ({ ready }) => ready || mode === "repair", emptyFields)),
     onEntry: (entry) => report((view) => examineEntry(store, view, entry)),
   });
+  emptyFields.warn();
   return problems;
 }
 
@@ -95,9 +99,11 @@ async function examineRecord(
   view: View,
   at: RecordKey,
   isDue: (index: StoredIndex) => boolean,
+  emptyFields?: EmptyFields,
 ): Promise<Finding[]> {
   const [seen, record] = await Promise.all([store.definition.read(view), view.get(at.key)]);
   if (!record) return [];
+  emptyFields?.note(record.text);
   const entries = entriesOf(at, fieldsIn(record.text), seen.definition.indexes);
   const tooLarge = refusalOf(store, at, () => store.checkSize(at, entries));
   if (tooLarge.length > 0) return tooLarge;

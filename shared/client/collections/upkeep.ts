@@ -8,6 +8,7 @@ import { attempt } from "../attempt.ts";
 import { limitsOf } from "./arguments.ts";
 import { indexRecord } from "./audit.ts";
 import type { Seen } from "./definition.ts";
+import { warnOfDrops, warnOfNewSchema } from "./drift.ts";
 import { type Definition, definitionKey, progressKey, recordPrefix } from "./format.ts";
 import { decode, encode } from "./record-codec.ts";
 import type { Store } from "./store.ts";
@@ -18,7 +19,13 @@ import { writeRecord } from "./write.ts";
 
 /** Stores each missing index, so that all writes maintain it. Then it indexes the older records. */
 export async function prepare(store: Store, options: UpkeepOptions): Promise<void> {
-  let seen = await redefine(store, options, (now) => withDeclared(store, now));
+  let isKnown = false as boolean;
+  let seen = await redefine(store, options, (now) => {
+    isKnown = now.version !== undefined;
+    return withDeclared(store, now);
+  });
+  // A build examines every record, and a new collection has none.
+  if (unbuiltIn(seen).length === 0 && isKnown) await warnOfNewSchema(store, seen, options);
   while (unbuiltIn(seen).length > 0) {
     const { version } = seen;
     await build(store, seen, options);
@@ -105,8 +112,10 @@ export function rewrite(store: Store, options: UpkeepOptions): Promise<void> {
       writeRecord(store, at, options, (before, seen) => {
         store.definition.checkIsNewest(seen);
         if (!before) return undefined;
-        const { text } = encode(schema, at, decode(schema, at, before.text));
-        return text === before.text ? before : { text, expiry: before.expiry };
+        const after = encode(schema, at, decode(schema, at, before.text));
+        if (after.text === before.text) return before;
+        warnOfDrops(store.declaration, seen, before.text, after);
+        return { text: after.text, expiry: before.expiry };
       }),
   });
 }

@@ -1,0 +1,137 @@
+// Warns during upkeep if the schema, the indexes and the stored records do not fit together.
+import { type Fields, fieldsIn, isObject } from "../../json.ts";
+import { applicationClockMs } from "../../process/clock.ts";
+import { within } from "../../process/timers.ts";
+import { quotedKey } from "../../text.ts";
+import type { CommitOptions } from "../options.ts";
+import { warnWithCode } from "../warnings.ts";
+import { limitsOf } from "./arguments.ts";
+import type { Declaration } from "./declaration.ts";
+import type { Seen } from "./definition.ts";
+import { entriesOf, groupsOf, parseKey, type RecordKey, recordKey, scopeOf } from "./format.ts";
+import { hiddenField, isMasked, warnOfToJson } from "./losses.ts";
+import { declares, outputWith } from "./probes.ts";
+import type { Encoded } from "./record-codec.ts";
+import type { Store, StoredRecord } from "./store.ts";
+import { isSameJson, ownField, somePair } from "./trees.ts";
+import { PlainView, textOf } from "./views.ts";
+import { firstEntries } from "./walk.ts";
+
+const SAMPLE_KEYS = 100;
+/** Large records end the sample early. */
+const SAMPLE_CHARS_MAX = 256 * 1024;
+const SAMPLE_BATCH_RECORDS = 10;
+/** With a late timer, that is still below 100 ms. */
+const SAMPLE_WAIT_MS = 80;
+
+/** Examines one page of records. It never fails, and a slow one ends after `prepare` has returned. */
+export async function warnOfNewSchema(store: Store, seen: Seen, limits: CommitOptions): Promise<void> {
+  await within(
+    examineSample(store, seen, limits).catch(() => {}),
+    SAMPLE_WAIT_MS,
+  );
+}
+
+async function examineSample(store: Store, seen: Seen, limits: CommitOptions): Promise<void> {
+  const waiting = await sampleOf(store, seen, limits);
+  let chars = 0;
+  while (waiting.length > 0 && chars < SAMPLE_CHARS_MAX) {
+    const batch = waiting.splice(0, SAMPLE_BATCH_RECORDS);
+    const values = await store.readRecords(new PlainView(store.client, limits), batch);
+    for (const [place, at] of batch.entries()) {
+      const text = values[place]?.text;
+      if (text === undefined || chars >= SAMPLE_CHARS_MAX) continue;
+      chars += text.length;
+      const drift = driftOf(store.declaration, seen, { at, text });
+      if (drift === undefined) continue;
+      const advice = "check() lists invalid records, and rewrite() stores all as the schema reads them";
+      return warnWithCode(
+        "HOLDFAST_SCHEMA_CHANGED",
+        `the schema of ${quotedKey(store.declaration.name)} ${drift}: ${advice}`,
+      );
+    }
+  }
+}
+
+/** An index without `by` is one partition. Any other keys have to be searched in all slots. */
+async function sampleOf({ client, root }: Store, { own }: Seen, limits: CommitOptions): Promise<RecordKey[]> {
+  const scope = scopeOf(root);
+  const whole = [...own.values()].find(({ by }) => by.length === 0);
+  const [prefix] = whole ? groupsOf(scope, {}, whole) : [];
+  const entries = prefix === undefined ? [] : await firstEntries(client, { prefix, ...limitsOf(limits) }, SAMPLE_KEYS);
+  if (entries.length > 0) return entries.map((entry) => recordKey(scope, textOf(entry)));
+  const found = new Map<string, RecordKey>();
+  let chars = 0;
+  for await (const entry of client.scan({ prefix: root, values: true, limit: SAMPLE_KEYS, ...limitsOf(limits) })) {
+    const parsed = parseKey(root, entry.key);
+    if (!parsed) continue;
+    const at = "id" in parsed ? parsed : recordKey(parsed.scope, textOf(entry));
+    found.set(at.key, at);
+    chars += textOf(entry).length;
+    if (chars >= SAMPLE_CHARS_MAX) break;
+  }
+  return [...found.values()];
+}
+
+function driftOf({ schema, onInvalid }: Declaration, { own }: Seen, { at, text }: StoredRecord): string | undefined {
+  const startMs = applicationClockMs();
+  const [stored, read] = [fieldsIn(text), outputWith(schema, text, {})];
+  if (!read) return onInvalid ? undefined : "refuses a stored record";
+  if (isSameJson(stored, read)) return undefined;
+  for (const index of own.values()) {
+    const keysOf = (fields: Fields): string[] => [...entriesOf(at, fields, [index]).keys()].sort();
+    if (!isSameJson(keysOf(stored), keysOf(read)))
+      return `changes a stored field of the index ${index.name}, which can miss that record or admit a duplicate`;
+  }
+  const isNow = (value: unknown, old: unknown): boolean => {
+    const ms = typeof value === "string" ? Date.parse(value) : value;
+    return value !== old && typeof ms === "number" && ms >= startMs && ms <= applicationClockMs();
+  };
+  const varies = somePair(read, stored, isNow) || !isSameJson(read, outputWith(schema, text, {}));
+  return varies ? "computes a default that differs at each read of an older record" : undefined;
+}
+
+/** The fields that `rewrite` drops may be those of newer code, unless this version has pruned. */
+export function warnOfDrops({ name, schema, version }: Declaration, seen: Seen, before: string, after: Encoded): void {
+  const stored = fieldsIn(before);
+  if (hiddenField(schema, stored, after) !== undefined || isMasked(stored, after.record)) warnOfToJson();
+  if (version > 0 && seen.definition.minVersion === version) return;
+  if (!somePair(stored, fieldsIn(after.text), (_old, kept) => kept === undefined)) return;
+  const text = `rewrite drops stored fields of ${quotedKey(name)} that this schema lacks, and that newer code may use`;
+  warnWithCode("HOLDFAST_REWRITE_DROPS", `${text}: if that is intended, raise version and call prune() first`);
+}
+
+/** Finds the indexed fields for which no record has a value, although they are not just optional. */
+export class EmptyFields {
+  readonly #declaration: Declaration;
+  /** Those without a value so far, and whether one held what an index counts as null. */
+  readonly #holdsObject: Map<string, boolean>;
+  #sample: string | undefined;
+
+  constructor(declaration: Declaration) {
+    this.#declaration = declaration;
+    const fields = declaration.indexes.flatMap(({ by, sort }) => [...by, ...sort]);
+    this.#holdsObject = new Map(fields.map(({ field }) => [field, false]));
+  }
+
+  note(text: string): void {
+    if (this.#holdsObject.size === 0) return;
+    if (this.#sample === undefined && outputWith(this.#declaration.schema, text, {})) this.#sample = text;
+    const stored = fieldsIn(text);
+    for (const field of this.#holdsObject.keys()) {
+      const values = [ownField(stored, field)].flat();
+      if (values.some((value) => value !== undefined && typeof value !== "object")) this.#holdsObject.delete(field);
+      else if (values.some(isObject)) this.#holdsObject.set(field, true);
+    }
+  }
+
+  warn(): void {
+    const { name, schema } = this.#declaration;
+    for (const [field, holdsObject] of this.#holdsObject) {
+      if (this.#sample === undefined || (!holdsObject && declares(schema, this.#sample, field))) continue;
+      const text = `no record of ${quotedKey(name)} has a value for the indexed field ${quotedKey(field)}`;
+      const advice = holdsObject ? "an object counts as null, so index a scalar" : "check its spelling";
+      warnWithCode("HOLDFAST_EMPTY_INDEX", `${text}: ${advice}`);
+    }
+  }
+}
