@@ -9,11 +9,11 @@ import { limitsOf } from "./arguments.ts";
 import type { Declaration } from "./declaration.ts";
 import type { Seen } from "./definition.ts";
 import { entriesOf, groupsOf, parseKey, type RecordKey, recordKey, scopeOf } from "./format.ts";
-import { hiddenField, isMasked, warnOfToJson } from "./losses.ts";
-import { declares, outputWith } from "./probes.ts";
+import { hiddenField, isMasked, warnOfToJson } from "./values/losses.ts";
+import { declares, outputWith } from "./values/probes.ts";
 import type { Encoded } from "./record-codec.ts";
 import type { Store, StoredRecord } from "./store.ts";
-import { isSameJson, ownField, somePair } from "./trees.ts";
+import { isSameJson, ownField, somePair } from "./values/trees.ts";
 import { PlainView, textOf } from "./views.ts";
 import { firstEntries } from "./walk.ts";
 

@@ -26,7 +26,7 @@ import {
 import { readGuess } from "./guesses.ts";
 import { isWithin, type Range } from "./loops.ts";
 import { RangeBounds } from "./range-bounds.ts";
-import { isMeant, otherSpellings, UnusualFields } from "./spellings.ts";
+import { isMeant, otherSpellings, UnusualFields } from "./values/spellings.ts";
 import type { Store, StoredRecord } from "./store.ts";
 import type { ListOptions, RangeOptions, RecordPage } from "./types.ts";
 import { PlainView, textOf, type View } from "./views.ts";

@@ -8,7 +8,7 @@ import { quotedKey } from "../../text.ts";
 import { toJson } from "../json.ts";
 import { notJson, type StandardSchema, validated } from "../schema.ts";
 import type { RecordKey } from "./format.ts";
-import { depthOf, isSameJson, unshare } from "./trees.ts";
+import { depthOf, isSameJson, unshare } from "./values/trees.ts";
 
 const DATE_ADVICE = "JSON stores a Date as text, so the schema has to accept text there, as z.coerce.date() does";
 const OUTPUT_ADVICE = "The schema has to accept its own output, because that is what is stored";

@@ -1,11 +1,11 @@
 // Turns the argument of `update` into the fields to replace, and notices a patch that would not do
 // what it says.
-import { badRequest } from "../../errors.ts";
-import { type Fields, fieldsIn, isObject } from "../../json.ts";
-import { quotedKey } from "../../text.ts";
-import type { StandardSchema } from "../schema.ts";
-import { warnWithCode } from "../warnings.ts";
-import { recordOf } from "./arguments.ts";
+import { badRequest } from "../../../errors.ts";
+import { type Fields, fieldsIn, isObject } from "../../../json.ts";
+import { quotedKey } from "../../../text.ts";
+import type { StandardSchema } from "../../schema.ts";
+import { warnWithCode } from "../../warnings.ts";
+import { recordOf } from "../arguments.ts";
 import { declares } from "./probes.ts";
 import { isSameJson, ownField, unshare } from "./trees.ts";
 

@@ -3,12 +3,12 @@
 //
 // A spelling only counts if the schema confirms it on the record that it finds. The value is never
 // taken from another record: with a derived field or a fallback, that would find the wrong one.
-import { type Fields, fieldsIn, isObject } from "../../json.ts";
-import type { StandardSchema } from "../schema.ts";
-import { warnWithCode } from "../warnings.ts";
+import { type Fields, fieldsIn, isObject } from "../../../json.ts";
+import type { StandardSchema } from "../../schema.ts";
+import { warnWithCode } from "../../warnings.ts";
 import { storedDateOf } from "./dates.ts";
-import type { Declaration } from "./declaration.ts";
-import { encodeValue, type IndexedField } from "./format.ts";
+import type { Declaration } from "../declaration.ts";
+import { encodeValue, type IndexedField } from "../format.ts";
 import type { Write } from "./losses.ts";
 import { outputWith } from "./probes.ts";
 

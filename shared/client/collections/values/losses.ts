@@ -1,15 +1,15 @@
 // Compares what a write stores with what its caller gave. A refusal only concerns a value that the
 // call brings, so a record that an earlier release has stored stays writable.
 import { types } from "node:util";
-import { type Fields, fieldsIn, jsonIn, jsonTextOf } from "../../json.ts";
-import { quotedKey } from "../../text.ts";
-import { type StandardSchema, validated } from "../schema.ts";
-import { warnWithCode } from "../warnings.ts";
+import { type Fields, fieldsIn, jsonIn, jsonTextOf } from "../../../json.ts";
+import { quotedKey } from "../../../text.ts";
+import { type StandardSchema, validated } from "../../schema.ts";
+import { warnWithCode } from "../../warnings.ts";
 import { SIGNED_YEAR, WITH_OFFSET } from "./dates.ts";
-import type { Declaration } from "./declaration.ts";
-import type { RecordKey } from "./format.ts";
+import type { Declaration } from "../declaration.ts";
+import type { RecordKey } from "../format.ts";
 import { outputWith } from "./probes.ts";
-import { type Encoded, invalid } from "./record-codec.ts";
+import { type Encoded, invalid } from "../record-codec.ts";
 import { hasToJson, isSameJson, ownField, somePair } from "./trees.ts";
 
 const askedForId = new WeakSet<StandardSchema>();

@@ -1,6 +1,6 @@
 // Walks nested values without recursion, because JSON can be nested deeper than the stack allows.
 import { types } from "node:util";
-import { type Fields, isObject } from "../../json.ts";
+import { type Fields, isObject } from "../../../json.ts";
 
 /**
  * Visits the fields of the first value at every depth, each with its counterpart in the second.

@@ -1,8 +1,8 @@
 // Asks a schema about one field. A Standard Schema can only parse a whole record, so a stored one
 // serves as the frame. No probe throws, because its input is made up.
-import { type Fields, fieldsIn, jsonTextOf } from "../../json.ts";
-import { KvError } from "../../errors.ts";
-import { type StandardSchema, validated } from "../schema.ts";
+import { type Fields, fieldsIn, jsonTextOf } from "../../../json.ts";
+import { KvError } from "../../../errors.ts";
+import { type StandardSchema, validated } from "../../schema.ts";
 
 /** No schema has this field. */
 const UNDECLARED = "holdfastProbe";
