@@ -71,6 +71,7 @@ export const issues = kv.collection("issues", {
     newest: {},
   },
   version: 2,
+  onInvalid: (error) => error.details["id"],
 });
 export const acme = issues.tenant("acme");
 export const { list, insert, update } = acme;
@@ -103,6 +104,11 @@ issues.update("1", (old) => ({ ...old, rank: old.rank + 1, status: "done" }));
 issues.update("1", ({ open }) => (open ? { status: "done", assignee: undefined } : {}));
 issues.update("1", ({ open }) => (open ? { rank: 1 } : { labels: [] }));
 issues.update("1", () => ({ status: "done" }));
+issues.update("1", { name: issue.assignee, assignee: issue.assignee }, { ignoreUndefined: true });
+issues.update("1", { assignee: undefined }, { ignoreUndefined: issue.open });
+issues.update("1", (old) => { delete old.assignee; return old; });
+issues.update("1", { rank: undefined }, { ignoreUndefined: false }); // refused at length: 'undefined'
+issues.put(issue, { ignoreUndefined: true }); // refused: 'ignoreUndefined'
 kv.transaction((tx) => issues.delete("1", { tx }));
 issues.insert({ project: "web", name: "Fix", at: new Date(), parent: null }); // refused at length: 'rank' is missing
 issues.insert({ ...draft, status: "open" }); // refused: "open"

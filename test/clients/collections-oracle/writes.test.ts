@@ -1,0 +1,189 @@
+// The oracle for writes and upkeep: each call has a result that its author meant. It must give that
+// result, an error that changes nothing, or a warning. A right result must come without a warning.
+import assert from "node:assert/strict";
+import { isDeepStrictEqual } from "node:util";
+import fc from "fast-check";
+import { describe, test } from "vitest";
+import type { KvError } from "../../../shared/errors.ts";
+import type { Fields } from "../../../shared/json.ts";
+import { idsOf, useStore } from "../../shared/client/collections/users.ts";
+import { useWarnings, warned } from "../../shared/client/collections/warned.ts";
+import { soon } from "../../support/polling.ts";
+import { toArray } from "../../support/to-array.ts";
+import { HAS_PACKAGES } from "../packages.ts";
+import { deploys, LIBRARIES, schemaIn, type Type } from "./libraries.ts";
+import { forAll, refused } from "./values.ts";
+
+useStore();
+useWarnings();
+
+type Mutable = Record<string, unknown>;
+const withoutPhone = (user: Mutable): Fields => (delete user["phone"], user);
+const NAME = { name: "new" };
+const HOME = { home: { city: "new" } };
+const NO_PHONE = { phone: undefined };
+const form = new FormData();
+form.set("name", "new");
+
+class Renaming {
+  readonly #name = "new";
+  get name(): string {
+    return this.#name;
+  }
+}
+
+/** A patch, the change that it means, and the options of its call. These have to be applied. */
+const CLEAR_PATCHES: [unknown, Fields, object?][] = [
+  [Object.assign(Object.create(null), NAME), NAME],
+  [{ ...NAME, ...NO_PHONE, id: undefined }, NAME, { ignoreUndefined: true }],
+  [NO_PHONE, NO_PHONE, { ignoreUndefined: false }],
+  [() => NO_PHONE, NO_PHONE, { ignoreUndefined: true }],
+  [() => NO_PHONE, NO_PHONE],
+  [withoutPhone, NO_PHONE],
+  [(user: Mutable) => ({ ...withoutPhone(user), ...NAME }), { ...NO_PHONE, ...NAME }],
+  [(user: Mutable) => Object.assign(user, HOME), HOME],
+  [({ id }: Fields) => ({ id, ...NAME }), NAME],
+];
+const HURRIED_PATCHES: typeof CLEAR_PATCHES = [
+  [{ ...NAME, ...NO_PHONE }, NAME],
+  [({ phone: _phone, ...rest }: Fields) => rest, NO_PHONE],
+  [form, NAME],
+  [() => form, NAME],
+  [new URLSearchParams(NAME), NAME],
+  [new Map(Object.entries(NAME)), NAME],
+  [Response.json(NAME), NAME],
+  [Buffer.from(JSON.stringify(NAME)), NAME],
+  [new Renaming(), NAME],
+  [{ $set: NAME }, NAME],
+  [{ "home.city": "new" }, HOME],
+  [{ "home[city]": "new" }, HOME],
+];
+
+function assertRightOrWarned(actual: unknown, meant: unknown): void {
+  const codes = warned();
+  assert.equal(codes.length === 0, isDeepStrictEqual(actual, meant), JSON.stringify({ actual, meant, codes }));
+}
+
+describe.skipIf(!HAS_PACKAGES).each(LIBRARIES)("%s", (library) => {
+  test("a patch does what it says", async () => {
+    const users = await deploys(library)({ name: "text", phone: "optional", home: "home" });
+    const optional = fc.record({ phone: fc.constant("1"), home: fc.constant({ city: "old" }) }, { requiredKeys: [] });
+    await forAll(8, optional, async (fields) => {
+      for (const row of [...HURRIED_PATCHES, ...CLEAR_PATCHES]) {
+        const [patch, change, options] = row;
+        const before = await users.put({ id: "1", name: "old", ...fields });
+        const meant: unknown = JSON.parse(JSON.stringify({ ...before, ...change }));
+        const result = await users.update("1", patch, options).catch(refused);
+        if (CLEAR_PATCHES.includes(row)) assert.deepEqual(result, meant);
+        assertRightOrWarned(await users.get("1"), result === "refused" ? before : meant);
+      }
+    });
+  });
+
+  test("a write stores what was meant", () => {
+    const values = fc.constantFrom<[Type, unknown, unknown]>(
+      ["date", null, null],
+      ["date", 0, new Date(0)],
+      ["number", null, null],
+      ["number", "", null],
+      ["number", "0", 0],
+      ["digits", null, null],
+      ["truthy", "false", false],
+      ["flag", "false", false],
+      ["masked", "secret", "secret"],
+    );
+    return forAll(
+      30,
+      fc.tuple(values, fc.constantFrom("insert", "put", "update")),
+      async ([[type, it, meant], call]) => {
+        const users = await deploys(library)({ it: type });
+        if (call === "update") await users.insert({ id: "1", it: 1 });
+        warned();
+        await (call === "update" ? users.update("1", { it }) : users[call]({ id: "1", it }));
+        assertRightOrWarned((await users.get("1"))?.["it"], meant);
+      },
+    );
+  });
+
+  test("a change of one record's default reaches no other record", () =>
+    forAll(6, fc.boolean(), async (isPatch) => {
+      const deploy = deploys(library);
+      const old = await deploy({});
+      for (const id of "12") await old.insert({ id });
+      const users = await deploy({ sharing: "sharing" });
+      const editors = (user: Fields | null): string[] => (user!["sharing"] as { editors: string[] }).editors;
+      const share = (user: Fields | null) => (editors(user).push("ann"), user);
+      await (isPatch ? users.update("1", share) : users.put(share(await users.get("1"))));
+      assert.deepEqual([...(await users.getMany(["1", "2"])), await users.insert({})].map(editors), [["ann"], [], []]);
+    }));
+
+  test("a deep record can be updated, or is refused", async () => {
+    const users = await deploys(library)({ name: "lower", tree: "any" });
+    for (const levels of [100, 1_500, 20_000]) {
+      const tree: unknown = JSON.parse(`${'{"a":'.repeat(levels)}1${"}".repeat(levels)}`);
+      if ((await users.put({ id: "1", name: "old", tree }).catch(refused)) === "refused") assert.ok(levels > 1_500);
+      for (const patch of [NAME, (user: Fields) => user])
+        assert.equal((await users.update("1", patch))?.["name"], "new");
+    }
+  });
+
+  test("prepare warns if a new schema hides a record from its index", () => {
+    const cases = fc.tuple(
+      fc.constantFrom("lower", "trimmed", "number"),
+      fc.constantFrom({}, { all: {} }),
+      fc.boolean(),
+    );
+    return forAll(4, cases, async ([type, indexes, hasTenant]) => {
+      const [deploy, options] = [deploys(library), { unique: { it: ["it"] }, indexes }];
+      const old = await deploy({ it: "text" }, options);
+      await (hasTenant ? old.tenant("acme") : old).insert({ it: " 1E3" });
+      await deploy({ it: type }, options);
+      await soon(() => assert.deepEqual(warned(), ["SCHEMA_CHANGED"]));
+    });
+  });
+
+  test("check warns of an index that can never have a value", async () => {
+    for (const field of ["email", "emial", "phone", "home"]) {
+      const users = await deploys(library)(
+        { email: "text", phone: "optional", home: "home" },
+        { unique: { it: [field] } },
+      );
+      await users.insert({ email: "a", ...HOME });
+      assert.deepEqual([await users.check(), warned()], [[], ["emial", "home"].includes(field) ? ["EMPTY_INDEX"] : []]);
+    }
+  });
+
+  test("a rewrite by older code keeps the newer fields, or warns", async () => {
+    for (const newer of [{}, { phone: "1" }, { home: { city: "Rome", zip: "1" } }]) {
+      const deploy = deploys(library);
+      const users = await deploy({ phone: "optional", home: "any" });
+      const before = await users.insert({ id: "1", ...HOME, ...newer });
+      await (await deploy({}, { schema: schemaIn(library, { home: "home" }, true) })).rewrite();
+      assertRightOrWarned(await users.get("1"), before);
+    }
+  });
+
+  test("with onInvalid, pages are full of valid records, and each other one is reported once", () =>
+    forAll(5, fc.tuple(fc.array(fc.boolean()), fc.integer({ min: 1, max: 3 })), async ([valid, limit]) => {
+      const [deploy, indexes, reported] = [deploys(library), { all: {} }, [] as unknown[]];
+      const old = await deploy({ it: "any" }, { indexes });
+      const users = await deploy(
+        { it: "text" },
+        { indexes, onInvalid: ({ details }: KvError) => reported.push(details["id"]) },
+      );
+      for (const [id, isValid] of valid.entries()) await old.insert({ id: String(id), it: isValid ? "a" : 1 });
+      const ids = (wanted: boolean): string[] => valid.flatMap((isValid, id) => (isValid === wanted ? String(id) : []));
+      const left = ids(true);
+      let after: string | undefined;
+      do {
+        const page = await users.list("all", {}, { limit, after });
+        assert.deepEqual(idsOf(page), left.splice(0, limit));
+        after = page.next;
+      } while (after !== undefined);
+      assert.deepEqual([left, reported], [[], ids(false)]);
+      for (const records of [users.all(), users.iterate("all", {})])
+        assert.deepEqual(new Set(idsOf({ items: await toArray(records) })), new Set(ids(true)));
+      for (const id of ids(false)) assert.equal(await users.get(id).catch(refused), "refused");
+      assert.equal(reported.length, 3 * ids(false).length);
+    }));
+});

@@ -1,0 +1,182 @@
+// The limits of what queries convert, and of what writes refuse. The oracle with real schema
+// libraries is in test/clients/collections-oracle.
+import { expect, test, vi } from "vitest";
+import type { Fields } from "../../../../shared/json.ts";
+import { ATOMIC_CHECKED_KEYS_MAX } from "../../../../shared/limits.ts";
+import { soon } from "../../../support/polling.ts";
+import { declared, idsOf, kv, names, prepared, schemaOf, useStore } from "./users.ts";
+import { useWarnings, warned } from "./warned.ts";
+
+useStore();
+useWarnings();
+
+const BY_IT = { unique: { one: ["it"] }, indexes: { many: { by: ["it"] } } };
+const SORTED = { indexes: { it: { sort: ["it"] } } };
+const mapping = (map: (it: unknown, record: Fields) => unknown): object => ({
+  schema: schemaOf((record) => ({ ...record, it: map(record["it"], record) })),
+});
+const LOWER = { ...BY_IT, ...mapping((it) => String(it).toLowerCase()) };
+const DATES = { ...SORTED, ...mapping((it) => new Date(it as string)) };
+
+test.each<[string, object]>([
+  ["keeps the text", {}],
+  ["derives the field", mapping((_, { id }) => id)],
+  ["has a fallback", mapping((it) => (it === "bo" ? it : "ann"))],
+  ["refuses it", { schema: schemaOf((record) => record["it"] === "ann" && record) }],
+  ["throws", mapping((it) => (it === "ann" ? it : BigInt("no")))],
+])("another spelling is a plain miss if the schema %s", async (_, options) => {
+  const users = await prepared({ ...BY_IT, ...options });
+  await users.insert({ id: "ann", it: "ann" });
+  for (const it of ["ANN", " ann"])
+    expect([await users.find("one", { it }), await users.count("many", { it }), warned()]).toEqual([null, 0, []]);
+});
+
+test.each<[object, unknown, unknown]>([
+  [{ schema: schemaOf((record) => typeof record["it"] === "number" && record) }, 5, "5"],
+  [mapping((it) => String(it).replaceAll(" ", "-")), "a b", "a b"],
+])("a miss that a conversion would avoid warns (%#)", async (options, written, it) => {
+  const users = await prepared({ ...BY_IT, ...options });
+  await users.insert({ it: written });
+  expect([await users.find("one", { it: "7" }), warned()]).toEqual([null, []]);
+  expect([await users.find("one", { it }), warned()]).toEqual([null, ["UNCONVERTED_QUERY"]]);
+});
+
+test("a transaction that has missed runs again if another spelling is inserted", async () => {
+  const users = await prepared(LOWER);
+  let runs = 0;
+  const found = await kv.transaction(async (tx) => {
+    const known = await users.find("one", { it: "Ann" }, { tx });
+    if (runs++ === 0) await users.insert({ id: "first", it: "ANN" });
+    return known ?? (await users.insert({ it: "Ann" }, { tx }));
+  });
+  expect(found["id"]).toBe("first");
+});
+
+test("a transaction with many misses commits, and still finds other spellings", async () => {
+  const users = await prepared(LOWER);
+  await users.insert({ it: "Ann" });
+  await kv.transaction(async (tx) => {
+    await users.insert({ it: "Bo" }, { tx });
+    for (const name of names(ATOMIC_CHECKED_KEYS_MAX / 2)) await users.find("one", { it: `X${name}` }, { tx });
+    for (const it of ["ANN", "BO"]) expect(await users.find("one", { it }, { tx })).not.toBeNull();
+  });
+});
+
+test("a bound without a clear meaning is refused, and the start of a date is not", async () => {
+  const users = await prepared(DATES);
+  await users.insert({ it: "2026-05-01T10:00:00Z" });
+  for (const to of ["", "soon", true, "1777629600000", "2026-05-01 11:00", "2026-05-01T11:00:00 02:00"])
+    await expect(users.count("it", {}, { to })).rejects.toThrow("sorts dates");
+  const scans = vi.spyOn(kv, "scanPage");
+  for (const to of ["2027", "2026-06", "2026-05-01\uffff", "~", new Date(2e12)])
+    expect(await users.count("it", {}, { from: "", to })).toBe(1);
+  expect(scans).not.toHaveBeenCalled();
+  expect(await users.count("it", {}, { to: Number.MAX_SAFE_INTEGER })).toBe(1);
+});
+
+test("the type of a bound follows its own group, and mixed types take any", async () => {
+  const users = await prepared(SORTED);
+  for (const [name, values] of Object.entries({ numbers: [null, -1e30, 9], texts: ["10"], mixed: ["10", 1] })) {
+    for (const it of values) await users.tenant(name).insert({ id: String(it), it });
+    expect(idsOf(await users.tenant(name).list("it", {}, { to: "5" }))).toEqual([name === "numbers" ? "-1e+30" : "10"]);
+  }
+  await expect(users.tenant("texts").list("it", {}, { to: new Date() })).rejects.toThrow("sorts text");
+});
+
+test("dates that are stored as other text warn", async () => {
+  const users = await prepared(SORTED);
+  await users.insert({ it: "2026-05-01T10:00:00+02:00" });
+  await users.count("it", {}, { to: new Date() });
+  expect(warned()).toEqual(["DATE_ORDER", "AMBIGUOUS_BOUND"]);
+});
+
+test("a stored year after 9999 stays writable", async () => {
+  const record = await (await prepared({})).insert({ id: "a", it: new Date(8e15) });
+  const users = await prepared(DATES);
+  await users.put(record);
+  expect(await users.update("a", (old: Fields) => ({ ...old, seen: 1 }))).toMatchObject({ seen: 1 });
+  await expect(users.update("a", { it: new Date(7e15) })).rejects.toThrow("after 9999");
+});
+
+class Account {
+  toJSON(): Fields {
+    return Object.fromEntries(Object.entries(this).filter(([name]) => name !== "hash" && name !== "derived"));
+  }
+}
+
+test("a field that the record's toJSON omits is refused, unless it is stored or derived", async () => {
+  const plain = await prepared({});
+  await plain.insert({ id: "a", hash: "old" });
+  const users = declared({ schema: schemaOf((it) => Object.assign(new Account(), it, { derived: it["name"] })) });
+  await expect(users.insert({ hash: "new" })).rejects.toThrow("toJSON omits");
+  await expect(plain.put(Object.assign(new Account(), { id: "a", hash: "new" }))).rejects.toThrow("toJSON omits");
+  for (const hash of ["new", undefined]) await expect(users.update("a", { hash })).rejects.toThrow("toJSON omits");
+  await users.update("a", (it: Fields) => Object.assign(it, { name: "Ann" }));
+  expect([await plain.get("a"), warned()]).toEqual([{ id: "a", hash: "old", name: "Ann" }, []]);
+});
+
+test("a wrapper warns if it masks a stored value, and not if it keeps it", async () => {
+  await (await prepared({})).insert({ id: "a", it: "https://example.org/" });
+  await declared(mapping((it) => new URL(String(it)))).update("a", (it: Fields) => it);
+  expect(warned()).toEqual([]);
+  await declared(mapping(() => ({ toJSON: () => "***" }))).update("a", (it: Fields) => it);
+  expect(warned()).toEqual(["TO_JSON"]);
+});
+
+test("a name with a dot that is no path is a field", async () => {
+  const users = await prepared({});
+  await users.insert({ id: "a" });
+  expect(await users.update("a", { "example.org": 1 })).toEqual({ id: "a", "example.org": 1 });
+});
+
+test("a schema that overflows the stack refuses the record", async () => {
+  const endless = (): unknown => [endless()];
+  const it: unknown = JSON.parse("[".repeat(200) + "]".repeat(200));
+  await expect(declared(mapping(endless)).insert({ it })).rejects.toThrow("nested too deeply");
+});
+
+test("an ignored default for the id, field of a patch or entry of the options warns", async () => {
+  const users = await prepared({ ...SORTED, schema: schemaOf(({ id = "user_1" }) => ({ id })) });
+  const { id } = await users.insert({});
+  await users.update(String(id), { nmae: "Ann" });
+  await users.list("it", {}, new URLSearchParams("limit=1") as object);
+  expect(warned()).toEqual(["DEFAULT_ID", "UNKNOWN_FIELD", "IGNORED_ENTRIES"]);
+});
+
+test("the new options take only their types", async () => {
+  expect(() => declared({ onInvalid: null })).toThrow("must be a function");
+  await expect(declared({}).update("a", {}, { ignoreUndefined: "true" as never })).rejects.toThrow("must be a boolean");
+});
+
+test.each([() => new Date(), Math.random])("prepare warns of a default that varies (%#)", async (compute) => {
+  const indexes = { all: {} };
+  await (await prepared({ indexes })).insert({});
+  await prepared({ indexes, ...mapping((it) => it ?? compute()) });
+  await soon(() => expect(warned()).toEqual(["SCHEMA_CHANGED"]));
+});
+
+test("prepare resolves although its sample fails or hangs", async () => {
+  const users = await prepared(SORTED);
+  const scans = vi.spyOn(kv, "scanPage").mockRejectedValueOnce(new Error("refused"));
+  scans.mockReturnValueOnce(new Promise(() => {}));
+  await users.prepare();
+  await users.prepare();
+  expect(scans).toHaveBeenCalledTimes(2);
+});
+
+test("rewrite drops a field without a warning once its version has pruned", async () => {
+  await (await prepared({})).insert({ id: "a", old: 1 });
+  const users = declared({ schema: schemaOf(({ id }) => ({ id })), version: 1 });
+  await users.prune();
+  await users.rewrite();
+  expect([await declared({}).get("a"), warned()]).toEqual([{ id: "a" }, []]);
+});
+
+test("a loop meets a record that was only behind it for a moment", async () => {
+  const users = await prepared(SORTED);
+  await Promise.all(names(103).map((id, it) => users.insert({ id, it })));
+  const met: unknown[] = [];
+  for await (const { id } of users.iterate("it", {}))
+    if (met.push(id) === 1) for (const it of [-1, 500]) await users.update("n0102", { it });
+  expect(met).toEqual(names(103));
+});
