@@ -196,6 +196,8 @@ async function runTypeScript(at: string, blocks: readonly CodeBlock[]): Promise<
   if (HAS_PACKAGES) fs.symlinkSync(PACKAGES, path.join(at, "node_modules"));
   examples.forEach((example, index) => fs.writeFileSync(path.join(at, `${index}.mts`), program(example)));
   const lines = examples.map((_, index) => `await import("./${index}.mjs");`);
+  // No example may warn. A warning is a line of output that none claims.
+  lines.unshift('process.on("warning", (warning) => /holdfast: /.test(String(warning)) && console.log(warning));');
   if (examples.some((example) => example.includes("@opentelemetry/api"))) {
     fs.copyFileSync(path.join(ROOT, "test/docs/spans.ts"), path.join(at, "spans.mts"));
     lines.unshift('import { expectSpan } from "./spans.mjs";');
