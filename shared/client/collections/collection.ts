@@ -82,19 +82,17 @@ class TenantRecords {
 
   async get(id: string, options: RecordOptions = NO_OPTIONS): Promise<Fields | null> {
     checkCall("get", options);
-    return (await this.#get([this.#at(id)], options))[0] ?? null;
+    const at = this.#at(id);
+    const value = await this.#store.read(options, async (view) =>
+      this.#store.fits(at.key) ? await view.get(at.key) : undefined,
+    );
+    return value ? this.#decode({ at, text: value.text }) : null;
   }
 
   async getMany(ids: readonly string[], options: RecordOptions = NO_OPTIONS): Promise<(Fields | null)[]> {
     checkCall("getMany", options);
     if (!Array.isArray(ids)) throw badRequest("getMany needs an array of ids");
-    return await this.#get(
-      Array.from(ids, (id) => this.#at(id)),
-      options,
-    );
-  }
-
-  async #get(records: readonly RecordKey[], options: RecordOptions): Promise<(Fields | null)[]> {
+    const records = Array.from(ids, (id) => this.#at(id));
     const values = await this.#store.read(options, (view) => this.#store.readRecords(view, records));
     return records.map((at, place) => (values[place] ? this.#decode({ at, text: values[place].text }) : null));
   }

@@ -148,7 +148,10 @@ export class UnusualFields {
   /** Warns if a write of the values could store what the query has not tried. */
   explainMiss(by: readonly IndexedField[], values: Fields): void {
     const { schema } = this.#declaration;
-    if (by.reduce((count, { field }) => count * spellingsOf(values[field]).length, 1) > COMBINATIONS_MAX) {
+    if (
+      by.length > 2 &&
+      by.reduce((count, { field }) => count * spellingsOf(values[field]).length, 1) > COMBINATIONS_MAX
+    ) {
       const text = "a query has missed, and its values have too many spellings to try";
       warnWithCode("HOLDFAST_MANY_SPELLINGS", `${text}: pass them in the form that the records have`);
     }

@@ -14,12 +14,17 @@ export function somePair(first: unknown, second: unknown, test: (one: unknown, o
     const one = waiting.pop();
     if (test(one, other)) return true;
     if (one === other || !isObject(one) || !isObject(other)) continue;
-    for (const name of Object.keys(one)) waiting.push((one as Fields)[name], ownField(other, name));
+    for (const name of namesIn(one)) waiting.push((one as Fields)[name], ownField(other, name));
   }
   return false;
 }
 
-export function ownField(fields: object, name: string): unknown {
+/** The indexes of an array stay numbers, which is several times faster. */
+function namesIn(value: object): Iterable<string | number> {
+  return Array.isArray(value) ? value.keys() : Object.keys(value);
+}
+
+export function ownField(fields: object, name: string | number): unknown {
   return Object.hasOwn(fields, name) ? (fields as Fields)[name] : undefined;
 }
 
@@ -55,7 +60,7 @@ export function unshare(output: object, input?: unknown): void {
     const source = waiting.pop() as Fields | undefined;
     const target = waiting.pop() as Fields;
     if (target === source) continue;
-    for (const name in target) {
+    for (const name of namesIn(target)) {
       const part = target[name];
       if (!isObject(part)) continue;
       const given = source?.[name];
