@@ -46,7 +46,10 @@ async function execute(records: Records, release: Release, call: Call, options: 
     case "update":
     case "toggle": {
       const patch = call.kind === "update" ? call.fields : ({ open }: Fields) => ({ ...call.fields, open: !open });
-      return shown(release, await records.update(call.id, patch, { ...options, ...call.expiry }));
+      return shown(
+        release,
+        await records.update(call.id, patch, { ...options, ...call.expiry, ignoreUndefined: false }),
+      );
     }
   }
 }
