@@ -6,6 +6,7 @@ import { badRequest, KvError } from "../../errors.ts";
 import type { Fields } from "../../json.ts";
 import { LIST_LIMIT_DEFAULT, SCAN_LIMIT_DEFAULT } from "../../limits.ts";
 import { type CommitOptions, NO_OPTIONS } from "../options.ts";
+import { noticeWrite } from "../transactions/forgotten-tx.ts";
 import { checkCall, checkId, checkName, fieldsOf, limitsOf, recordOf } from "./arguments.ts";
 import { audit, type Mode } from "./audit.ts";
 import type { Client } from "./client.ts";
@@ -107,6 +108,7 @@ class TenantRecords {
 
   async insert(value: unknown, options: RecordWriteOptions = NO_OPTIONS): Promise<Fields> {
     checkCall("insert", options);
+    if (!options.tx) noticeWrite(this.#store.internals.finder, "collection.insert");
     const { id, ...fields } = recordOf("a record", value);
     const at = this.#at(id === undefined ? newId() : id);
     const { schema } = this.#store.declaration;
@@ -124,6 +126,7 @@ class TenantRecords {
 
   async put(value: unknown, options: RecordWriteOptions = NO_OPTIONS): Promise<Fields> {
     checkCall("put", options);
+    if (!options.tx) noticeWrite(this.#store.internals.finder, "collection.put");
     const fields = fieldsOf("a record", value);
     const at = this.#at(fields["id"]);
     const { text, record } = encode(this.#store.declaration.schema, at, fields);
@@ -138,6 +141,7 @@ class TenantRecords {
 
   async update(id: string, patch: unknown, options: UpdateOptions = NO_OPTIONS): Promise<Fields | null> {
     checkCall("update", options);
+    if (!options.tx) noticeWrite(this.#store.internals.finder, "collection.update");
     const at = this.#at(id);
     const { schema } = this.#store.declaration;
     const given = typeof patch === "function" ? undefined : givenPatch(patch, options.ignoreUndefined);
@@ -158,6 +162,7 @@ class TenantRecords {
 
   async delete(id: string, options: RecordOptions = NO_OPTIONS): Promise<{ readonly found: boolean }> {
     checkCall("delete", options);
+    if (!options.tx) noticeWrite(this.#store.internals.finder, "collection.delete");
     const { before } = await writeRecord(this.#store, this.#at(id), options, () => undefined);
     return { found: before !== undefined };
   }
@@ -220,6 +225,7 @@ class TenantRecords {
 
   async clear(options: UpkeepOptions = NO_OPTIONS): Promise<void> {
     checkCall("clear", options);
+    noticeWrite(this.#store.internals.finder, "collection.clear");
     await clear(this.#store, this.#scope, options);
   }
 

@@ -6,7 +6,6 @@ import { KEY_BYTES_MAX, RECORD_ENTRIES_MAX } from "../../limits.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { quotedKey } from "../../text.ts";
 import { CLIENT_INTERNALS, type ClientInternals } from "../connection/client-internals.ts";
-import { noticeWrite } from "../transactions/forgotten-tx.ts";
 import { continuing, runTransaction, type Transaction } from "../transaction.ts";
 import { limitsOf } from "./arguments.ts";
 import type { Client } from "./client.ts";
@@ -71,7 +70,6 @@ export class Store {
     const client = continuing(this.client, gate);
     const transact = (): Promise<Result> =>
       runTransaction(client, (tx) => work(new TransactionView(tx, this.takeCopy())), limitsOf(options));
-    noticeWrite(finder, "record");
     // The writes of one record take turns, because all but one would conflict.
     return await gate.hold(patience.outageMs, () =>
       inQueue(finder, { name: prefix + key, runningMax: 1 }, patience, () =>

@@ -7,6 +7,7 @@ import type { CommitOptions, ScanOptions } from "../options.ts";
 import { CONCURRENT, retryConflicts } from "../requests/retry-conflicts.ts";
 import { isRetryable, retryTransient } from "../requests/retry-transient.ts";
 import { RUNS_MAX } from "../transaction.ts";
+import { untracked } from "../transactions/forgotten-tx.ts";
 import { limitsOf } from "./arguments.ts";
 import type { Client } from "./client.ts";
 import { DEFINITION_COPIES, type EntryKey, parseKey, type RecordKey, tenantOf } from "./format.ts";
@@ -91,7 +92,7 @@ export function locate({ root }: Store, at: RecordKey | EntryKey): { key: string
 
 export function patiently<Result>({ signal }: CommitOptions, step: () => Promise<Result>): Promise<Result> {
   const shouldRetry = (error: unknown): boolean => isRetryable(error) && error.code !== "NOT_READY";
-  return retryTransient(step, { pauseMs: backoffMs, attemptsMax: ATTEMPTS_MAX, signal, shouldRetry });
+  return retryTransient(() => untracked(step), { pauseMs: backoffMs, attemptsMax: ATTEMPTS_MAX, signal, shouldRetry });
 }
 
 export function optimistically<Result>({ signal }: CommitOptions, run: () => Promise<Result>): Promise<Result> {

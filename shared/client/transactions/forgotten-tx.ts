@@ -77,7 +77,11 @@ const WRITES = {
   commit: ["kv.atomic or a nested kv.transaction", "make its changes with the outer tx"],
   add: ["stream.add", "use tx.add(stream, value)"],
   deleteStream: ["stream.delete", "call it before the transaction"],
-  record: ["a collection's insert, put, update or delete", "pass { tx }"],
+  "collection.insert": ["a collection's insert", "pass { tx }"],
+  "collection.put": ["a collection's put", "pass { tx }"],
+  "collection.update": ["a collection's update", "pass { tx }"],
+  "collection.delete": ["a collection's delete", "pass { tx }"],
+  "collection.clear": ["a collection's clear", "delete each record with { tx }"],
 } as const;
 
 /** Call it before each write that the application asks for without a `tx`. */

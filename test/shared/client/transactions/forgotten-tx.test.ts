@@ -42,7 +42,9 @@ test.for<[string, (kv: KvClient) => Promise<unknown>]>([
   ["nested kv.transaction", (kv) => kv.transaction((tx) => tx.delete("secret"))],
   ["stream.add .* use tx.add", (kv) => kv.stream("secret").add(1)],
   ["stream.delete", (kv) => kv.stream("secret").delete()],
-  ["delete .* pass { tx }", (kv) => declared({}, kv).delete("secret")],
+  ["'s insert .* pass { tx }", (kv) => declared({}, kv).insert({})],
+  ["'s update .* pass { tx }", (kv) => declared({}, kv).update("secret", {})],
+  ["'s delete .* pass { tx }", (kv) => declared({}, kv).delete("secret")],
 ])("warns once, without keys or values: %s", async ([pattern, write]) => {
   if (pattern.includes("{ tx }")) await prepared({});
   await kv.transaction(async (tx) => {
@@ -57,8 +59,8 @@ test.for<[string, (kv: KvClient) => Promise<unknown>]>([
 
 test("writes with tx, reads, other clients and the library's own writes do not warn", async () => {
   const other = await opened();
-  const users = await prepared({});
   await kv.transaction(async (tx) => {
+    const users = await prepared({});
     await users.delete("ann", { tx });
     tx.add(kv.stream("log"), 1);
     await kv.transaction((inner) => inner.get("read"));
