@@ -23,7 +23,6 @@ import {
   SORTED_TEXT_BYTES,
   type StoredIndex,
 } from "./format.ts";
-import { readGuess } from "./guesses.ts";
 import { isWithin, type Range } from "./loops.ts";
 import { RangeBounds } from "./range-bounds.ts";
 import { isMeant, otherSpellings, UnusualFields } from "./values/spellings.ts";
@@ -104,7 +103,7 @@ export class Queries {
 
   #guessEntries(view: View, query: Query, group: Group): Promise<Guess[]> {
     return this.#guess(query, group, async (key) => {
-      const entry = await readGuess(this.#store.client, view, key);
+      const entry = await view.guess(key);
       return entry ? [entry.text] : [];
     });
   }

@@ -25,6 +25,8 @@ export interface View {
   /** Which copy of a definition it reads. */
   readonly copy: number;
   get(key: string): Promise<Value | undefined>;
+  /** A get that the caller has not asked for, and that so counts towards no limit. */
+  guess(key: string): Promise<Value | undefined>;
   getMany(keys: readonly string[]): Promise<(Value | undefined)[]>;
 }
 
@@ -40,6 +42,10 @@ export class PlainView implements View {
 
   get(key: string): Promise<Value | undefined> {
     return this.#client.get(key, this.#options).then(valueOf);
+  }
+
+  guess(key: string): Promise<Value | undefined> {
+    return this.get(key);
   }
 
   async getMany(keys: readonly string[]): Promise<(Value | undefined)[]> {
@@ -96,6 +102,10 @@ export class TransactionView implements View {
     if (!value || change?.op !== "put") return value;
     // A TTL begins at the commit, for a record as for its entries (I3).
     return { text: value.text, expiry: change.ttlMs ? { ttlMs: change.ttlMs } : value.expiry };
+  }
+
+  guess(key: string): Promise<Value | undefined> {
+    return Transaction.guess(this.#tx, key).then(valueOf);
   }
 
   getMany(keys: readonly string[]): Promise<(Value | undefined)[]> {

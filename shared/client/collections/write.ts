@@ -5,7 +5,6 @@ import { fieldsIn } from "../../json.ts";
 import { quotedKey } from "../../text.ts";
 import type { Seen } from "./definition.ts";
 import { entriesOf, type RecordKey, type StoredIndex } from "./format.ts";
-import { noteUniqueEntry } from "./guesses.ts";
 import { reportMove } from "./loops.ts";
 import { withDetails } from "./record-codec.ts";
 import type { Store } from "./store.ts";
@@ -62,7 +61,6 @@ async function replace(
   const unsure = [...changing].filter(([key, { unique, ready }]) => unique || (!ready && !wanted.has(key)));
   const found = await Promise.all(unsure.map(([key, index]) => store.readEntry(view, at, key, index)));
   for (const { key, index, value, rival } of found) {
-    if (index.unique) noteUniqueEntry(view, key);
     if (rival && !old.has(key)) throw duplicate(store, index.name, seen.own.get(index.name) === index);
     // A duplicate from before the index keeps its entry. The build reports this record.
     if (rival || (!value && !wanted.has(key))) changing.delete(key);

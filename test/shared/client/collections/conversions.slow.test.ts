@@ -57,7 +57,7 @@ test("a transaction with many misses commits, and still finds other spellings", 
   await users.insert({ it: "Ann" });
   await kv.transaction(async (tx) => {
     await users.insert({ it: "Bo" }, { tx });
-    for (const name of names(ATOMIC_CHECKED_KEYS_MAX / 2)) await users.find("one", { it: `X${name}` }, { tx });
+    for (const name of names(ATOMIC_CHECKED_KEYS_MAX - 10)) await users.find("one", { it: `X${name}` }, { tx });
     for (const it of ["ANN", "BO"]) expect(await users.find("one", { it }, { tx })).not.toBeNull();
   });
 });
