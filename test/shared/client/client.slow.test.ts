@@ -25,7 +25,8 @@ async function start(script?: Script): Promise<FakeServer> {
 }
 
 async function client(addresses: string | string[], options?: ConnectOptions): Promise<KvClient> {
-  const kv = await connect(addresses, { connectTimeoutMs: PATIENT.timeoutMs, ...options });
+  const setUp = options?.timeoutMs === undefined ? {} : { connectTimeoutMs: PATIENT.timeoutMs };
+  const kv = await connect(addresses, { ...setUp, ...options });
   closing.push(() => kv.close());
   return kv;
 }
