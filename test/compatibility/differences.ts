@@ -13,6 +13,18 @@ export const INTENDED: readonly Intended[] = [
     answers: ["transaction that commits itself"],
   },
   { reason: "tx.get does not refuse a key that was put", answers: ["transaction that reads its own write"] },
+  { reason: "update has the option ignoreUndefined", answers: ["collection.update with ignoreUndefined"] },
+  {
+    reason: "a patch is applied or refused, and never ignored",
+    answers: ["of a Map", "that deletes a field", "of a patch = invalid Date"].map((it) => `collection.update ${it}`),
+  },
+  {
+    reason: "a bound of another type is converted or refused, because it would select all records or none",
+    answers: [
+      ...["number as text", "non-ASCII text", "true"].flatMap((odd) => [`from = ${odd}`, `to = ${odd}`]),
+      "to = empty text",
+    ].map((bound) => `collection.list with ${bound}`),
+  },
 ];
 
 /** The calls that write, by their owner. */
@@ -29,6 +41,19 @@ const WRITERS = {
 
 /** Each row adds one round trip to the lowest count of NETWORK_RELEASES. */
 export const EXTRA_ROUND_TRIPS: readonly Intended[] = [
+  {
+    reason: "After a miss, a query tries other spellings of its values.",
+    answers: [
+      "find that misses",
+      "find in the wrong case",
+      "list in the wrong case",
+      "count in the wrong case",
+    ].flatMap((call) => [`Collection.${call}`, `Collection.${call} after a pause`]),
+  },
+  ...["scans for a sample of records", "reads that sample"].map((step) => ({
+    reason: `To notice a changed schema, prepare ${step}.`,
+    answers: ["Collection.prepare", "Collection.prepare after a pause"],
+  })),
   {
     reason: "A write after a silence waits for a ping, so that its outcome stays known in a failover (C8).",
     answers: Object.entries(WRITERS).flatMap(([owner, calls]) =>

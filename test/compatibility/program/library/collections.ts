@@ -62,6 +62,13 @@ const RECORDS: Calls = {
     await issues.update("2", ({ rank = 0 }) => ({ rank: rank + 1 })),
     await issues.update("9", {}),
   ],
+  "update with ignoreUndefined": async (issues) => [
+    await issues.update("1", { rank: undefined }, { ignoreUndefined: true }),
+    await issues.update("1", { rank: undefined }, { ignoreUndefined: false }),
+  ],
+  "update of a Map": (issues) => issues.update("1", new Map([["rank", 9]]) as object),
+  "update that deletes a field": (issues) =>
+    issues.update("1", (issue) => (Reflect.deleteProperty(issue, "rank"), issue)),
   delete: async (issues) => [await issues.delete("1", TIME_LIMITS), await issues.delete("1")],
   "writes with an expiry": async (issues, kv) => {
     const record = (): Promise<unknown> => stored(kv, "issues::record:new");
@@ -100,6 +107,12 @@ const RANGES: Calls = {
     return [items, typeof after, await issues.list("rank", WEB, { after }), ofAnotherIndex];
   },
   "list of a range": (issues) => issues.list("rank", WEB, { from: 1, to: 3, reverse: true, limit: 500 }),
+  "list with onInvalid": async (_issues, kv) => {
+    const errors: unknown[] = [];
+    await kv.putJson("issues::record:1", { ...WEB, id: "1", rank: 1 });
+    const lenient = issuesOf(kv, { onInvalid: ({ code }: { code: string }) => errors.push(code) });
+    return [await lenient.list("rank", WEB), errors];
+  },
   iterate: (issues) => all(issues.iterate("label", { labels: null }, { from: "2", reverse: true, ...TIME_LIMITS })),
   count: (issues) => issues.count("rank", WEB, { from: 2, to: 3, ...TIME_LIMITS }),
 };
