@@ -66,11 +66,11 @@ describe.each([
     expect((await users.update("a", {}))?.["isSent"]).toBeUndefined();
   });
 
-  test("fails when the client closes", async () => {
+  test("is stored before the client closes", async () => {
     const client = await open(":memory:", PATIENT);
     const users = await prepared({}, client);
     const writes = Promise.allSettled([...ids, "a"].map((id) => users.put({ id })));
     await client.close();
-    expect((await writes).at(-1)).toMatchObject({ reason: { code: "SHUTTING_DOWN", outcome: "failed" } });
+    expect((await writes).at(-1)).toMatchObject({ value: { id: "a" } });
   });
 });
