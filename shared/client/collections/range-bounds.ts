@@ -62,6 +62,10 @@ export class RangeBounds {
         throw badRequest(`the index ${name} sorts ${kind}, and ${side} is of another type or form: convert it`);
       warnIfAmbiguous(name, kind, options[side]);
     }
+    // A search by prefix, as from "ann@" to "annA". The case of that last letter means nothing.
+    const changesCase = kind === "lower-case text" || kind === "upper-case text";
+    if (changesCase && sides.length === 2 && options.to === afterPrefix(options.from as string))
+      bounds["to"] = afterPrefix(bounds["from"] as string);
     return { ...options, ...bounds };
   }
 
@@ -92,13 +96,19 @@ export class RangeBounds {
     for (const record of await this.#store.readRecords(new PlainView(client, options), named)) {
       const held = record && fieldsIn(record.text)[field.field];
       if (!record || typeof held !== "string") continue;
-      const takes = (other: string): boolean =>
-        other !== held && converts(declaration.schema, record.text, field, other, held);
-      if (held === held.toLowerCase() && takes(held.toUpperCase())) return "lower-case text";
-      if (held === held.toUpperCase() && takes(held.toLowerCase())) return "upper-case text";
+      const sample = held.toLowerCase() === held.toUpperCase() ? `a${held}` : held;
+      const [lower, upper] = [sample.toLowerCase(), sample.toUpperCase()];
+      const maps = (given: string, stored: string): boolean =>
+        converts(declaration.schema, record.text, field, given, stored);
+      if (held === held.toLowerCase() && maps(upper, lower)) return "lower-case text";
+      if (held === held.toUpperCase() && maps(lower, upper)) return "upper-case text";
     }
     return "text";
   }
+}
+
+function afterPrefix(prefix: string): string {
+  return prefix.slice(0, -1) + String.fromCharCode(prefix.charCodeAt(prefix.length - 1) + 1);
 }
 
 /** False and empty text come before every date and number, so as `from` they only exclude null. */
