@@ -154,7 +154,8 @@ class TenantRecords {
       const write = { at, given: fields, after: patched };
       this.#examine(write);
       checkReplacement(this.#store.declaration, write, text);
-      if (given && options.ignoreUndefined === undefined) warnOfErasure(given, text, patched.text);
+      const maySurprise = given ? options.ignoreUndefined === undefined : options.ignoreUndefined;
+      if (maySurprise) warnOfErasure(fields, text, patched.text, !given);
       return { ...patched, expiry: expiryOf(options, before.expiry) };
     });
     return after?.record ?? null;

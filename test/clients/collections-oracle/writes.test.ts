@@ -37,7 +37,6 @@ const CLEAR_PATCHES: [unknown, Fields, object?][] = [
   [Object.assign(Object.create(null), NAME), NAME],
   [{ ...NAME, ...NO_PHONE, id: undefined }, NAME, { ignoreUndefined: true }],
   [NO_PHONE, NO_PHONE, { ignoreUndefined: false }],
-  [() => NO_PHONE, NO_PHONE, { ignoreUndefined: true }],
   [() => NO_PHONE, NO_PHONE],
   [withoutPhone, NO_PHONE],
   [(user: Mutable) => ({ ...withoutPhone(user), ...NAME }), { ...NO_PHONE, ...NAME }],
@@ -47,6 +46,7 @@ const CLEAR_PATCHES: [unknown, Fields, object?][] = [
 const HURRIED_PATCHES: typeof CLEAR_PATCHES = [
   [{ ...NAME, ...NO_PHONE }, NAME],
   [({ phone: _phone, ...rest }: Fields) => rest, NO_PHONE],
+  [() => NO_PHONE, {}, { ignoreUndefined: true }],
   [form, NAME],
   [() => form, NAME],
   [new URLSearchParams(NAME), NAME],

@@ -29,10 +29,19 @@ export function checkLosses(schema: StandardSchema, { at, given, after }: Write)
   const stored = fieldsIn(after.text);
   const hasWrapper = somePair(after.record, stored, isWrapper);
   if (hasWrapper && isMasked(given, after.record)) warnOfToJson();
-  if (somePair(given, stored, isCoerced)) {
-    const text = 'a schema stores null or "" as 0, "null" or 1970, or "false" as true';
-    warnWithCode("HOLDFAST_COERCED_VALUE", `${text}: make the field nullable, or convert the value before the write`);
-  }
+  if (somePair(given, stored, isCoerced)) warnOfCoercion(schema, given, after.text);
+}
+
+function warnOfCoercion(schema: StandardSchema, given: Fields, json: string): void {
+  const stored = fieldsIn(json);
+  // A schema that refuses "0" does not coerce, so its 0 is a default.
+  const isDefault = (name: string): boolean => stored[name] === 0 && !outputWith(schema, json, { [name]: "0" });
+  const field = Object.keys(given).find(
+    (name) => somePair([given[name]], [stored[name]], isCoerced) && !isDefault(name),
+  );
+  if (field === undefined) return;
+  const text = `in ${quotedKey(field)}, a schema stores null or "" as 0, "null" or 1970, or "false" as true`;
+  warnWithCode("HOLDFAST_COERCED_VALUE", `${text}: make the field nullable, or convert the value before the write`);
 }
 
 /** The checks that depend on the stored JSON, if there is any. @throws KvError INVALID_VALUE */

@@ -24,17 +24,21 @@ export function givenPatch(patch: unknown, ignoreUndefined = false): Fields {
 export function computedPatch(compute: (record: Fields) => unknown, record: Fields): Fields {
   unshare(record);
   const had = { ...record };
-  const result = { ...recordOf("the result of update's function", compute(record)) };
+  const returned = compute(record);
+  const result = { ...recordOf("the result of update's function", returned) };
   const lacking = Object.keys(had).filter(
     (name) => name !== "id" && had[name] !== undefined && !Object.hasOwn(result, name),
   );
-  if (lacking.every((name) => !Object.hasOwn(record, name)))
+  const deleted = lacking.filter((name) => !Object.hasOwn(record, name));
+  if (deleted.length === lacking.length && (returned === record || "id" in result))
     return { ...Object.fromEntries(lacking.map((name) => [name, undefined])), ...result };
   // As in `({ token, ...rest }) => rest`. But it may also be a patch that repeats some fields.
-  if ("id" in result && Object.keys(result).some((name) => name !== "id" && result[name] === had[name]))
+  const isCopy = "id" in result && Object.keys(result).some((name) => name !== "id" && result[name] === had[name]);
+  const [kept] = isCopy ? lacking : deleted;
+  if (kept !== undefined)
     warnWithCode(
       "HOLDFAST_OMITTED_FIELD",
-      "update keeps the fields that its function leaves out: to remove one, return it as undefined",
+      `update keeps the field ${quotedKey(kept)}, which its function leaves out: to remove it, return it as undefined`,
     );
   return result;
 }
@@ -58,19 +62,24 @@ export function checkNames(schema: StandardSchema, patch: Fields, before: string
   const ignored = added.filter(
     (name) => patch[name] !== undefined && (!Object.hasOwn(stored, name) || OPERATOR.test(name)),
   );
-  if (ignored.slice(0, PROBED_NAMES_MAX).some((name) => !declares(schema, after, name)))
+  const unknown = ignored.slice(0, PROBED_NAMES_MAX).find((name) => !declares(schema, after, name));
+  if (unknown !== undefined)
     warnWithCode(
       "HOLDFAST_UNKNOWN_FIELD",
-      "a patch of update has a field that the schema does not declare: correct its name, or leave it out",
+      `a patch of update has the undeclared field ${quotedKey(unknown)}: correct its name, or leave it out`,
     );
 }
 
 /** An undefined value is often a field that a request did not have. */
-export function warnOfErasure(patch: Fields, before: string, after: string): void {
+export function warnOfErasure(patch: Fields, before: string, after: string, isComputed: boolean): void {
   const unset = Object.keys(patch).filter((name) => patch[name] === undefined);
   if (unset.length === 0) return;
   const [old, stored] = [fieldsIn(before), fieldsIn(after)];
-  if (!unset.some((name) => Object.hasOwn(old, name) && !isSameJson(old[name], stored[name]))) return;
-  const advice = "pass { ignoreUndefined: true } to keep such fields, or false to remove them without this warning";
-  warnWithCode("HOLDFAST_UNDEFINED_ERASES", `update removes a field that is undefined in its patch: ${advice}`);
+  const erased = unset.find((name) => Object.hasOwn(old, name) && !isSameJson(old[name], stored[name]));
+  if (erased === undefined) return;
+  const advice = isComputed
+    ? "ignoreUndefined does not apply to the result of a function, so leave the field out to keep it"
+    : "pass { ignoreUndefined: true } to keep such fields, or false to remove them without this warning";
+  const text = `update removes the field ${quotedKey(erased)}, which is undefined in its patch`;
+  warnWithCode("HOLDFAST_UNDEFINED_ERASES", `${text}: ${advice}`);
 }
