@@ -1,8 +1,9 @@
 // Scans and counts that wait in the client for capacity at the leader.
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import type { KvClient } from "../../../../shared/client/client.ts";
 import { SCANS_WAITING_MAX } from "../../../../shared/limits.ts";
 import { startCluster } from "../../../support/test-cluster.ts";
+import { ScanQueue } from "../../../../coordinator/core/requests/scans.ts";
 
 function times<Result>(length: number, call: () => Promise<Result>): Promise<Result[]> {
   return Promise.all(Array.from({ length }, call));
@@ -16,8 +17,11 @@ test.for([1, 16])("the leader answers four times the scans that it can queue, fr
     const [page, counted] = await Promise.all([kv.scanPage({ prefix: "feed~" }), kv.count({ prefix: "feed~" })]);
     return page.keys.length + counted.count;
   };
+  const asked = vi.spyOn(ScanQueue.prototype, "page");
+  onTestFinished(() => asked.mockRestore());
   const found = await Promise.all(clients.map((kv) => times((2 * SCANS_WAITING_MAX) / count, () => read(kv))));
   expect(new Set(found.flat())).toEqual(new Set([2]));
+  expect(asked.mock.calls.length / (4 * SCANS_WAITING_MAX), "requests for each scan").toBeLessThan(2.5);
 });
 
 test("a waiting scan ends with its signal or its timeout, and failed ones free their places", async () => {
