@@ -28,7 +28,7 @@ export class CostReporter implements Reporter {
     if (files.length < 2) return;
     const costs = files.map((file) => ({ name: file.relativeModuleId, seconds: file.meta().cpuSeconds ?? 0 }));
     const total = costs.reduce((sum, { seconds }) => sum + seconds, 0);
-    process.stderr.write(`\nThe most expensive files, of ${total.toFixed(0)} s of CPU time:\n`);
+    process.stderr.write(`\nThe most expensive files, of ${total.toFixed(1)} s of CPU time:\n`);
     for (const { name, seconds } of costs.toSorted((a, b) => b.seconds - a.seconds).slice(0, FILES_SHOWN))
       process.stderr.write(`${seconds.toFixed(1).padStart(7)} s  ${name}\n`);
   }
