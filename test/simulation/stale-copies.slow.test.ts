@@ -64,6 +64,27 @@ test("a removal without force waits, and names the stale copy first", () => {
   expect(cluster.stored(B)?.value).toBe("old");
 });
 
+test.each([5_000, 5_700, 6_400])("the forced removal that a waiting one advises succeeds, after %i ms", (waitedMs) => {
+  const cluster = filled();
+  leaveOutB(cluster);
+  loseA(cluster);
+  cluster.send({ op: "removenode", node: "A" });
+  cluster.world.runFor(waitedMs);
+  expect(cluster.must(FORCE_A)["notes"]).toContainEqual(expect.stringContaining("recovered 16 slots"));
+  expect(cluster.get(KEY)).toBe("old");
+});
+
+test("status names the stale copy also if the lost node runs with a new disk", () => {
+  const cluster = filled();
+  leaveOutB(cluster);
+  loseA(cluster);
+  cluster.node(A).wipe();
+  cluster.world.lost.delete(A);
+  cluster.world.startNode(A);
+  cluster.world.runFor(15_000);
+  expect(problemOfA(cluster)).toMatch(/blank node.*Node B has a stale copy of 16 slots.*"Stale copies"/);
+});
+
 test("if the newer copy returns, it replaces the stale one", () => {
   const cluster = filled();
   leaveOutB(cluster);
