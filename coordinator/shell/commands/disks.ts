@@ -11,6 +11,7 @@ const RESTORE_LINES = ["To get missing keys from a backup:", "  ./runtime restor
 const OLD_COPY_LINES = [
   "This node now counts as an old copy: start it, and the others refill it.",
   'If they are damaged, too, see "A damaged log" in docs/failures.md.',
+  'With only two copies, first read "Stale copies" there.',
 ];
 
 export const VERIFY: CommandSpec = {

@@ -229,7 +229,7 @@ export class Watch implements AsyncIterable<Change>, Disposable {
     }
     const why = isRewound
       ? "the cluster was rolled back to before this cursor"
-      : "this cursor is too old: deletes since then have been purged";
+      : "this cursor is too old: deletes since then have been purged, or lost with a node";
     this.#end(new KvError("CURSOR_EXPIRED", `${why}. Discard your copy, and watch without since`));
   }
 
