@@ -12,7 +12,9 @@ import { hasReleases, RELEASES } from "../../support/processes/release.ts";
 
 const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
 /** Their examples import packages that `test/clients/install` brings. */
-const ADAPTER_PAGES = ["docs/adapters.md", "docs/schemas.md"];
+const ADAPTER_PAGES = ["README.md", "docs/adapters.md", "docs/collections.md", "docs/recipes.md", "docs/schemas.md"];
+/** In releases with collections, each example of these pages continues the one before. */
+const CONTINUOUS = ["README.md", "docs/collections.md"];
 
 const PROGRAMS = {
   a1b35d9: `
@@ -61,9 +63,15 @@ function examples(isWanted: (page: string) => boolean): Record<string, string> {
   const names = new Map<string, string>();
   for (const commit of Object.values(RELEASES)) {
     const files = git("grep", "-l", "^```ts", commit, "--", "README.md", "docs").trim().split("\n");
-    for (const page of files.map((file) => file.slice(commit.length + 1)).filter(isWanted))
-      for (const { language, text, line } of codeBlocks({ path: page, text: git("show", `${commit}:${page}`) }))
-        if (language === "ts" && !names.has(text)) names.set(text, `${commit}-${path.basename(page, ".md")}-${line}`);
+    const hasCollections = files.includes(`${commit}:docs/collections.md`);
+    for (const page of files.map((file) => file.slice(commit.length + 1)).filter(isWanted)) {
+      const blocks = codeBlocks({ path: page, text: git("show", `${commit}:${page}`) }).filter(
+        ({ language }) => language === "ts",
+      );
+      const whole = { text: blocks.map(({ text }) => text).join("\n"), line: 1 };
+      for (const { text, line } of hasCollections && CONTINUOUS.includes(page) ? [whole] : blocks)
+        if (!names.has(text)) names.set(text, `${commit}-${path.basename(page, ".md")}-${line}`);
+    }
   }
   expect(names.size).toBeGreaterThan(10);
   return Object.fromEntries([...names].map(([text, name]) => [name, text]));
