@@ -25,7 +25,7 @@ type WholeCopies = ReadonlyMap<NodeId, ReadonlyMap<number, Stamp>>;
 
 /** @returns why a node has not answered, or the copies */
 function* wholeCopiesAt({ peers }: Epoch, nodes: readonly NodeId[]): Coroutine<WholeCopies | string> {
-  const results = yield* wait(all(nodes.map((id) => peers.ask(id, { op: "roles" }))));
+  const results = yield* wait(all(nodes.map((id) => peers.ask(id, { op: "roles" }, TIMEOUT_MS))));
   const copies = new Map<NodeId, Map<number, Stamp>>();
   for (const [index, result] of results.entries()) {
     const id = nodes[index] as NodeId;
