@@ -19,5 +19,6 @@ test("real processes print the sample session word for word", async () => {
   const input = sampleCommands(...ports).join("\n");
   const options = { cwd: folder, env: programEnv(), input, encoding: "utf8", timeout: 120_000 } as const;
   const { stdout, stderr } = spawnSync(process.execPath, args, options);
-  expect(stdout, stderr).toBe(sampleOutput(...ports));
+  // A move that a stalled node has delayed says so.
+  expect(stdout.replaceAll(/^Note: waiting: .*\n/gm, ""), stderr).toBe(sampleOutput(...ports));
 });

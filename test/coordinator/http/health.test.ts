@@ -5,6 +5,7 @@ import { problemOf } from "../../../coordinator/http/answers.ts";
 import { notReady } from "../../../coordinator/http/health.ts";
 import { until } from "../../support/polling.ts";
 import { closeAll, RestCluster, type HttpAnswer } from "./rest.ts";
+import { pauseTimeInStalls } from "../../support/fake-time.ts";
 
 afterEach(closeAll);
 
@@ -33,6 +34,7 @@ test("a leader is ready while the voters and every slot have a quorum, and other
   const verbose = await api.get("/readyz?verbose");
   expect(verbose.status).toBe(200);
   expect(named(verbose)).toEqual({ role: true, leader: true, voters: true, slots: true });
+  pauseTimeInStalls(); // after each stall, the leader times the silence anew
   await cluster.nodes[1]?.stop();
   const failed = await until("the loss of the quorum", async () => {
     const ready = await api.get("/readyz");
