@@ -1,5 +1,5 @@
 // A write that an embedded store has confirmed survives its process. The simulated power cuts are
-// in test/coordinator/embedded/failures.test.ts.
+// in test/coordinator/embedded/failures.slow.test.ts.
 import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";

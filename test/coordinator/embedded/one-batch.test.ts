@@ -1,5 +1,5 @@
-// A small commit of `open` is one batch of the real log (T15). failures.test.ts cuts the power at
-// random moments.
+// A small commit of `open` is one batch of the real log (T15). failures.slow.test.ts cuts the power
+// at random moments.
 import fs from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
