@@ -2,8 +2,9 @@ import fs from "node:fs";
 import vm from "node:vm";
 import { describe, expect, test } from "vitest";
 import { PAGE_BYTES, PART_KEYS, SLOTS } from "../../../shared/limits.ts";
+import { ALWAYS, type Mutant } from "./row.ts";
 import { simulateParts, simulateSlots, simulateThresholds, switchOff } from "./switches.ts";
-import { ALWAYS, type Mutant, MUTANTS } from "./table.ts";
+import { MUTANTS } from "./table.ts";
 import { transform } from "./transform.ts";
 
 const ROOT = new URL("../../../", import.meta.url);
@@ -68,7 +69,7 @@ describe("the transform", () => {
   });
 
   test.each([
-    ["total", /a\.ts has `total` 0 times, and the row "C5" of .*table\.ts .* quote the code/],
+    ["total", /a\.ts has `total` 0 times, and the row "C5" in .*mutants\/ .* quote the code/],
     ["sum", /a\.ts has `sum` 3 times, .* add context/],
   ])("refuses the text %s, and says what to do", (text, message) => {
     expect(() => transform("a.ts", CODE, [["C5", text, "0"]])).toThrow(message);

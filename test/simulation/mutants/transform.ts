@@ -4,9 +4,10 @@
 //
 // The transform only inserts, and adds no line: while a rule is on, the original code runs, and
 // stack traces have the right lines. Only the rows marked ALWAYS replace their text.
-import { ALWAYS, type Mutant, MUTANTS } from "./table.ts";
+import { ALWAYS, type Mutant } from "./row.ts";
+import { MUTANTS } from "./table.ts";
 
-const TABLE = "test/simulation/mutants/table.ts";
+const FOLDER = "test/simulation/mutants/";
 
 /** Replaces the characters from `start` to `end`. */
 interface Edit {
@@ -53,7 +54,7 @@ function locate(file: string, code: string, [rule, text]: Mutant): readonly [num
       ? "quote the code as it is now, without types, and check that the replacement still fits"
       : "add context that makes it unique, as in `before <<text>> after`";
   throw new Error(
-    `${file} has \`${text}\` ${found.length} times, and the row "${rule}" of ${TABLE} needs it once. ` +
+    `${file} has \`${text}\` ${found.length} times, and the row "${rule}" in ${FOLDER} needs it once. ` +
       `In that row, ${advice}. Then run: npm test -- mutants mutation -t "table|${rule}"`,
   );
 }

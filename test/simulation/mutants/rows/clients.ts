@@ -1,0 +1,66 @@
+// Planted bugs of the client library, and of what the leader does for its channels and streams.
+import type { Table } from "../row.ts";
+
+export const CLIENTS: Table = {
+  // Publish and subscribe.
+  "coordinator/core/election/lease.ts": [
+    ["P1", "unconfirmedMs <= LEASE_MS", "true"],
+    ["P1-timeout", "unconfirmedMs <= <<LEASE_MS>>", "this.#heartbeats.paused ? LEASE_MS : Infinity"],
+    ["P1-sleep", "unconfirmedMs <= timers.now - this.#time.sleptAt", "true"],
+    ["P2", "epoch.number === 1", "true"],
+  ],
+  "coordinator/core/pubsub/relay.ts": [
+    ["P3-slow", 'this.#end(port, "the port reads its messages too slowly")', "undefined"],
+    ["P4-leader", "now - (this.#lapsedAt ?? now) > LAPSED_MS_MAX", "false"],
+    ["P6", "if (<<earlier>>)", "false"],
+  ],
+  "shared/client/connection/channels.ts": [
+    ["P3", "this.#loseSubscribers()", "undefined"],
+    ["P5", 'error.outcome === "failed" && error.retryable', "true"],
+  ],
+  "shared/client/connection/relay-link.ts": [["P4-port", "this.#session.abandon(reason)", "undefined"]],
+
+  // The client library.
+  "shared/client/requests/per-key-ordering.ts": [
+    ["C3-checked", "number < lostCheck", "false"],
+    ["C3-retry", "this.queue?.hasOvertaken(this)", "false"],
+  ],
+  "shared/client/watches/change-feed.ts": [["W2-start", "start !== undefined", "false"]],
+  "shared/client/connection/latest-version.ts": [
+    ["C8-recent", "ageMs < PING_AFTER_MS", "true"],
+    ["C8-hurried", "ROUND_TRIPS_MIN * this.#roundTripMs", "0"],
+  ],
+  "shared/client/requests/lock-waiters.ts": [["U5-ticket", "answer?.ticket", "undefined"]],
+  "shared/client/lock.ts": [
+    ["U5", "await untilFirst(queue, claim.secret, until)", "undefined"],
+    ["U4", "<<askedAt>> + this.ttlMs", "monotonicMs()"],
+    ["U4-late", "now < this.heldUntil", "true"],
+  ],
+  "coordinator/core/transactions/number-adds.ts": [
+    ["S1", "<<continued === undefined>> ?", "false"],
+    ["S1-expired", "page.ids.length > 0", "true"],
+    ["S1-long", "pages === DEAD_PAGES_MAX", "false"],
+    ["S1-buried", "nearest.ids.length === 0", "true"],
+    ["S1-lagging", "if (<<!keepsTombstones>> &&", "false"],
+  ],
+  "coordinator/core/transactions/stream-ends.ts": [["S5-series", "equal(latest.version, version)", "true"]],
+  "coordinator/core/transactions/add-groups.ts": [
+    ["S8", "messageCount(operation.changes, head)", "0"],
+    ["S8-retry", 'bytes, operation: <<"">>', "operation.operation"],
+  ],
+  "shared/client/streams/commit.ts": [
+    ["S2", "checks.push({ key: lockKey(stream), version: null })", "undefined"],
+    ["S3", 'if (found === "absent")', "return undefined;"],
+    ["S3-deleted", "if (!shouldResend())", "return undefined;"],
+  ],
+  "shared/client/streams/look-up.ts": [["S3-barrier", "await <<barrier(store, stream, timeoutMs)>>", "undefined"]],
+  "shared/client/streams/delete.ts": [
+    ["S2-slow", "this.#lockMs *= <<2>>", "1"],
+    ["S7", "const checks = <<[{ key: head, version: entry?.version ?? null }]>>", "[]"],
+  ],
+  "shared/client/streams/reader.ts": [
+    ["S5", "stored && stored.commit !== last?.commit", "false"],
+    ["S5-gone", "await this.#isUnexpired(last, next)", "false"],
+    ["S6", "push.replaced !== this.#lastOrigin?.version", "false"],
+  ],
+};

@@ -1,0 +1,370 @@
+// Planted bugs of coordinators, storage nodes and shared stores.
+import { ALWAYS, type Mutant, type Table } from "../row.ts";
+
+export const CORE: Table = {
+  // Shared stores. sharing/election.slow.test.ts finds these.
+  "coordinator/embedded/stores.ts": [
+    [
+      "H5",
+      "this.#access.open(options)",
+      "(this.queue = Promise.allSettled([this.queue]).then(() => this.#access.open(options)))",
+    ],
+  ],
+  "coordinator/embedded/sharing/election.ts": [
+    ["H2", "return <<failure>> ?", "false"],
+    ["H2-full", 'event.error.code === "DISK_FULL"', "false"],
+    ["H2-limit", 'isTransient = <<role.is === "claiming">>', "false"],
+  ],
+  "coordinator/embedded/sharing/obstacles.ts": [["H4", "directory.isShared()", "false"]],
+  "coordinator/embedded/sharing/shared-access.ts": [
+    ["H1", 'this.#role.is !== "outside"', "false"],
+    ["H3", "store.keepListening()", "undefined"],
+  ],
+
+  // Storage nodes.
+  "storage-node/core/app-tokens.ts": [
+    ["A4-node", "this.callers.tableChanged(this.table)", "undefined"],
+    ["A5", "this.#now - this.#confirmedAt <= APP_TABLE_AGE_MS_MAX", "true"],
+  ],
+  "storage-node/core/node.ts": [
+    ["N2", "fenceUntil = <<this.#control.raiseFence(line.epoch)>>", "0"],
+    ["N2", "<<this.#control.checkFence(line.epoch)>>; // N2", "undefined"],
+    ["N3", "fenceUntil > this.#control.durable", "false"],
+    ["N3", "stampsUntil > this.#control.durable", "false"],
+    ["E5", "clusterTime: (now) => <<this.#clusterTime(now)>>", "this.#time.report(now).wallTime"],
+  ],
+  "storage-node/core/healing.ts": [["N13-late", "changed < 0", "true"]],
+  "storage-node/core/direct-reads.ts": [
+    ["Q3", "this.#node.registers.openJournals.mayChange(slot, key, now)", "false"],
+    ["Q4", "this.#node.registers.openJournals.mayChangeRange(slot, range, now)", "false"],
+  ],
+  "storage-node/core/open-journals.ts": [
+    ["Q3-generation", "this.#generation++", "undefined"],
+    ["Q3-rewrite", "this.#miss(key, replaced.origin)", "undefined"],
+  ],
+  "storage-node/core/voter.ts": [
+    ["N1-votes", "watermark[0] !== log[0]", "false"],
+    ["N11-votes", "log[1] < watermark[1]", "false"],
+  ],
+  "shared/model/cluster-state.ts": [["N1-promises", 'incarnation ?? ""', '""']],
+  "storage-node/core/registers.ts": [
+    ["N4", "order > 0", "order !== 0"],
+    ["N4-durable", "<<wait.raiseTo(pending.position)>>; // N4", "undefined"],
+    ["N12", "right === slot", "true"],
+    ["T15", "return <<this.#append(records)>>", "records.map((record) => this.#append([record])).at(-1)"],
+    ["T15-refusal", "if (this.#checkMembership(op) ??", "if (records.length > 0 && this.#checkCapacity(op, 0)) break;"],
+  ],
+  "storage-node/core/slots.ts": [
+    // A drawn threshold can be below the weight of an absent key or a counter, which are never large.
+    [
+      ALWAYS,
+      "weight > valueBytesMax",
+      `(valueBytesMax > 100
+         ? weight > valueBytesMax
+         : result.value?.length >= valueBytesMax && Number.isNaN(Number(result.value)))`,
+    ],
+    ["N3", "<<wait.raiseTo(this.#control.appended)>>; // N3", "undefined"],
+    ["N6", "control.compareStamp(slot, stamp) >= 0", "true"],
+    ["N6-raise", "<<forEachStamp(op, note)>>; // N6", 'op.op === "seal" && forEachStamp(op, note)'],
+    ["M6-role", "const role = <<ROLE_AFTER[step]>>", '"member"'],
+    ["N7", 'wipe = <<step !== "install">>', "false"],
+  ],
+
+  // The cluster's time.
+  "shared/model/cluster-time.ts": [
+    [
+      "E2",
+      "clocks.flatMap(({ time, step }) => (time !== undefined && equal(step, newest) ? time : []))",
+      "[Math.max(...wallClocks)]",
+    ],
+    ["E2-late", "order > 0", "true"],
+    ["E2-step", "this.#apartMs < STEP_AFTER_MS", "false"],
+    ["E2-step", "agree >= needed", "true"],
+  ],
+
+  // Leadership and requests.
+  "coordinator/core/coordinator.ts": [
+    ["A4", "this.#router.tableChanged(this.#appTable)", "undefined"],
+    ["C8-retired", "latest: <<this.#leader>> &&", "leading"],
+  ],
+  "coordinator/core/requests/router.ts": [
+    ["C8-candidate", 'hello["role"] !== "new"', 'hello["epoch"] !== 0'],
+    [
+      "C8-retired",
+      "const latest = <<this.#host.leader()?.epoch.latest>>",
+      "this.#host.leader()?.active === true && this.#host.leader().epoch.latest",
+    ],
+  ],
+  "coordinator/core/sequencer/at-once.ts": [
+    ["C19", "!epoch.queues.busy(key)", "true"],
+    ["C19-lock", "this.#locks.push(queues.hold(operation))", "undefined"],
+    ["C19-durable", "ticks.add(this);", "this.#answer(this.#plan.outcome);"],
+    ["C19-retry", "isRetry(operation)", "false"],
+    ["C19-recovered", "epoch.slot(slot).isRecovered", "true"],
+    ["C19-expired", "!isExpired(found, epoch.time())", "true"],
+    ["C19-publish", "epoch.onStored?.(write, commit)", "undefined"],
+  ],
+  "coordinator/core/alone.ts": [["C18-iterations", "Math.max(0, idleMs) + ITERATION_MS_MAX", "Infinity"]],
+  "coordinator/core/election/heartbeats.ts": [
+    ["A5-lease", "return <<this.#host.timers.now - this.#confirmedAt>>;", "0"],
+    ["C18", "this.#host.holdsLock === true", "false"],
+    ["C10-follow", "this.#host.timers.now - this.#answeredAt < this.#host.timeouts.lostMs", "true"],
+  ],
+  "coordinator/core/requests/applications.ts": [
+    [ALWAYS, '<<}>> from "../coroutine', ", run as runDetached }"], // for A1
+    [
+      "A1",
+      "const isAccepted =",
+      `const { epoch, standbys } = leader;
+       function* propose(next) { runDetached(epoch.propose(next)); return true; }
+       leader = { standbys, epoch: { peers: epoch.peers, timers: epoch.timers, propose } };`,
+    ],
+    ["A1-standby", "yield* leader.standbys.sendState()", "undefined"],
+    ["A1-wait", "yield* leadsAlone(leader)", "true"],
+  ],
+  "coordinator/core/requests/stale-connections.ts": [
+    ["C8-standby", "state: <<hasForeignEpoch>>", "false"],
+    ["C14", 'sibling.state = "stale"', "undefined"],
+  ],
+  "coordinator/core/requests/data.ts": [["C8-older", "firstEpoch > epoch.number", "false"]],
+  "coordinator/core/requests/transit-time.ts": [["C15", "const difference =", "return 0;"]],
+
+  // Reads and writes of single keys.
+  "coordinator/core/epoch.ts": [
+    ["C3-order", "operation.client !== client", "true"],
+    ["N6-first", "FIRST_STAMP[1]", "0"],
+    ["W2", "this.doubts.versions.upTo(this.#versions)", "this.#versions"],
+    ["W3-recovery", "this.slot(write.slot).isRecovered", "true"],
+  ],
+  "coordinator/core/sequencer/first-attempt.ts": [
+    ["C8", "isOlder(epoch, retry, found)", "true"],
+    ["C8-purged", "&& <<mayBePurged(state, earliest)>>", "false"],
+    ["C8-late", "earliest: <<ZERO>>", "[Infinity, 0]"],
+    ["C8-after", "const text =", "if (origin[0] === retry.earliest[0]) return undefined;"],
+    [
+      "U2",
+      "const origin = originOf(found)",
+      "if (found.expiresAt !== 0 && found.expiresAt <= epoch.time()) return undefined;",
+    ],
+  ],
+  "coordinator/core/sequencer/in-doubt.ts": [["M3-limit", "this.rewrites", "0"]],
+  "coordinator/core/sequencer/key-state.ts": [
+    ["C3-batch", "this.#epoch.nextVersion()", "this.version ?? this.#epoch.nextVersion()"],
+    ["C7-origin", "return <<originOf(this.#found)>>", "this.#found.version"],
+    ["E3", "<<this.isChanged = true>>; // E3", "undefined"],
+    ["E4", "isExpired(this, this.#time)", "this.#changed && isExpired(this, this.#time)"],
+    ["E4-batch", "isExpired(this, this.#time)", "!this.#changed && isExpired(this, this.#time)"],
+    ["E7", "isExpired({ expiresAt: this.expiresAt }, this.#time)", "false"],
+  ],
+  "coordinator/core/transactions/changes.ts": [
+    ["E7-atomic", "isExpired(content, now.time)", "false"],
+    ["T14-condition", "unmetCondition(current, change)", "undefined"],
+  ],
+  "coordinator/core/sequencer/replica-io.ts": [
+    ["N14", "sealQuorum(this.#slot.members.length)", "1"],
+    ["N14-reserve", "useReserve: <<true>>", "false"],
+    ["C4-retry", "isRetry(asked)", "false"],
+    ["C5", "!doubtful", "true"],
+    ["C7-refusal", "slot.members.length : <<slot.quorum>>", 'type === "write" ? 1 : slot.quorum'],
+  ],
+  "coordinator/core/sequencer/replicate.ts": [
+    ["C6-issued", "this.#isCached = readCache.writeIssued(this.issued)", "undefined"],
+  ],
+  "coordinator/core/sequencer/slot.ts": [
+    ["M2", 'return <<this.#state !== "open">>', "false"],
+    ["Q2", 'mayRead = <<this.#state === "open">>', "true"],
+  ],
+  "coordinator/core/sequencer/stale-read.ts": ["C3-one", "C3-alone"].flatMap((rule): Mutant[] => [
+    [rule, "epoch.queues.readAhead(operation)", "undefined"],
+    [rule, "!epoch.ticks.ended", "false"],
+  ]),
+  "coordinator/core/sequencer/takeover.ts": [
+    ["C8-previous", "firstEpoch >= this.#epoch", "firstEpoch >= this.#epoch && request.previous !== true"],
+    ["C8-refused", "firstEpoch >= this.#epoch", "firstEpoch >= this.#epoch && request.previous === true"],
+    ["C8-zero", "firstEpoch === 0", "request.firstEpoch === undefined"],
+    ["C8-once", "count + 1", "1"],
+  ],
+  "coordinator/core/sequencer/turn.ts": [
+    [
+      "C8-before",
+      "const issued =",
+      "if (this.#foundOrigin) epoch.takeover.replaced(content.key, this.#foundOrigin, epoch.timers.now);",
+    ],
+    ["C3-deposed", "this.#turn?.hasSent === true", 'this.operation.type === "write" && this.#turn?.hasSent === true'],
+    ["C8-batch", "now < this.#deadline", "false"],
+    ["C5-all", "inDoubt.get(key) !== undefined", "false"],
+    ["W6-doubts", "inDoubt.includes(key, version)", "false"],
+    ["C6", 'next.level === "all" ? members.length : quorum', "1"],
+    [
+      "U1",
+      'if (next.type === "write") readCache.found',
+      `const again = (yield* io.read(this.#slot.members.length)).result ?? agreed;
+       if (next.type === "write") readCache.found(next.key, again, this.#slot);
+       return again;`,
+    ],
+    [
+      "U3",
+      "const issued =",
+      "for (const each of this.#requests) if (each.applied?.writes === false) this.#answer(each);",
+    ],
+  ],
+
+  // Scans and counts.
+  "coordinator/core/scan/count.ts": [
+    ["C16", "confirmed = <<others>>.map", "[]"],
+    ["C16-hints", "!mayDiffer", "true"],
+    ["C16-journal", "this.#hasWaited ||=", "this.#hasWaited = true;"],
+  ],
+  "coordinator/core/scan/list-window.ts": [
+    ["C12", "mayDiffer ? undefined : epoch.settledUpTo()", "[epoch.number, 2 ** 40]"],
+    ["C12-hints", "members.some((id) => epoch.hints.has(id, slot.slot))", "false"],
+    ["C12-unsorted", "row !== undefined && equal(row[2], version)", "row ? equal(row[2], version) : isTombstone === 1"],
+  ],
+
+  // Replicas and repair.
+  "coordinator/core/replicas/full-disks.ts": [
+    ["C17", "this.#lacksQuorum(write.slot, write)", "false"],
+    ["C17-refuse", "this.#lacksQuorum(slot, write)", "false"],
+  ],
+  "coordinator/core/replicas/log-positions.ts": [
+    ["N11", "log[1] < known.position", "false"],
+    ["N11", "this.#logs.get(log)?.position ?? 0", "0"],
+  ],
+  "coordinator/core/replicas/range-digests.ts": [["C13", "digests.length === nodes.length", "true"]],
+  "coordinator/core/repair/compare.ts": [["N9-missed", "behind.length > 0", "false"]],
+  "coordinator/core/repair/damaged-keys.ts": [
+    ["N14-lock", "this.#epoch.queues.acquire(this)", "this.start()"],
+    ["N14-lock", "this.#epoch.queues.release(this.operation.key, [this])", "undefined"],
+  ],
+  "coordinator/core/repair/healing.ts": [
+    ["N13-log", "if (<<this.#obstacle(peer, scrubbed) !== undefined>>)", "false"],
+    ["N13-log", "<<this.#next() !== peer>>", "false"],
+    ["N13", "return <<bare>> && ", "undefined"],
+    ["M6-healing", "[...held, ...stale]", "held"],
+    ["N13-scrub", "scrubNow(this.#epoch, <<others>>)", "[]"],
+  ],
+  "coordinator/core/repair/version-samples.ts": [["N9-samples", "state.marks ?? []", "[]"]],
+  "coordinator/core/transactions/journals.ts": [
+    ["T12-listing", "[firstId]", "[record.id]"],
+    ["T9-busy", "compare(floor, version) > 0", "false"],
+    ["T9-ended", "journal.records.delete(name)", "journal.floor = [Infinity, 0];"],
+  ],
+  "coordinator/core/repair/expiry.ts": [
+    [
+      "E6",
+      "repairRead(epoch, <<readOf(each)>>)",
+      '{ ...readOf(each), type: "write", op: "delete", value: null, operation: "", ttlMs: 0, expiresAt: 0 }',
+    ],
+  ],
+  "coordinator/core/repair/repair.ts": [
+    ["C9", "holders.length < compared.slot.quorum", "false"],
+    ["E1", "found.expiresAt", "0"],
+  ],
+  "coordinator/core/repair/settle.ts": [["W1", "while (active())", "return;"]],
+  "coordinator/core/repair/tombstones.ts": [
+    ["N9-all", "present.length === this.#epoch.slots[slot]?.members.length", "true"],
+    ["N9-all", "const isSettled =", "return new Set(migration.changes.map(({ slot }) => slot));"],
+    ["T9", "this.#journals.isAfter(slot, upTo)", "true"],
+    ["W4", "const isAnnounced =", "return true;"],
+  ],
+
+  // Moving slots.
+  "coordinator/core/rebalance/migrate.ts": [
+    ["W4-slow", "epoch.doubts.versions.began()", "undefined"],
+    ["M6-undo", "!epoch.peers.isCovered(epoch.slot(slot))", "false"],
+    ["M6-returned", "!intact.has(slot)", "false"],
+    ["M6-journal", "committed()", "undefined"],
+  ],
+  "coordinator/core/replicas/peers.ts": [["M6", "!this.isCovered(placed)", "false"]],
+  "coordinator/core/rebalance/stale-copies.ts": [
+    ["M6-source", "holder === undefined", "true"],
+    ["M6-shrink", "yield* readSlots(epoch, id, slots, cancelled)", "undefined"],
+    ["M6-space", "peer.staleSlots.size > 0", "false"],
+  ],
+  "coordinator/core/rebalance/topology.ts": [
+    ["V8-replace", "if (<<isInherited>>)", "false"],
+    [
+      "M7-voters",
+      "if (this.#epoch.state.voters.some(",
+      "while (this.#epoch.state.voters.some((voter) => voter.id === leaving)) yield* wait(sleep(this.#epoch.timers, 2000));",
+    ],
+  ],
+  "coordinator/core/rebalance/ready.ts": [
+    ["M7", "for (const move of moves)", "return { ready: moves, silent, lost: lostSlots(lost) };"],
+  ],
+  "coordinator/core/rebalance/reconcile.ts": [
+    ["M3", "const sealedOf =", "return;"],
+    ["M3-locked", "checkUnlocked(migration, change, different)", "undefined"],
+    ["M3-starved", "new Rewrite(epoch, slot, key).enter()", "undefined"],
+    ["M3-extra", "yield* removeExtra(", "return;"],
+  ],
+  "coordinator/core/rebalance/spread-zones.ts": [["M8", "change = <<newZones(epoch)>>", "undefined"]],
+
+  // Watches.
+  "coordinator/core/watch/catch-up.ts": [["W3-tombstone", "tombstone && <<isAgreed>>", "true"]],
+  "coordinator/core/watch/change-lines.ts": [
+    [
+      "W3",
+      "this.#admit(key, { origin, writtenAs }, lostUpTo)",
+      "this.#admit(key, { origin, writtenAs }, lostUpTo) || true",
+    ],
+    ["W4-older", "compare(known.writtenAs, lostUpTo) > 0", "true"],
+  ],
+  "coordinator/core/watch/siblings.ts": [["W11", "other.startsWith(stem)", "true"]],
+  "coordinator/core/watch/watches.ts": [
+    ["W3-orphan", "writtenAs: <<write.version>>", "originOf(write)"],
+    ["W3-now", "this.leader.hasRecovered", "true"],
+    ["W7", "isOnLostTimeline(state, cursor)", "false"],
+    ["W9", "<<watcher.outlet.report(watcher)>>; // W9", "undefined"],
+    ["W10", "watcher.missed = <<true>>", "false"],
+  ],
+
+  // Addresses and handovers.
+  "coordinator/core/election/standby.ts": [["V6-standby", "this.#askForAddresses()", "undefined"]],
+  "coordinator/core/election/voters.ts": [
+    ["N1-answers", "log?.[0] !== memberOf(state, id)?.incarnation", "false"],
+    ["N1-heartbeats", "node !== id", "false"],
+    ["V6", "this.#addresses.clear()", "undefined"],
+  ],
+  "coordinator/core/election/local-voter.ts": [
+    ["V8", "address !== this.#host.address", "false"],
+    ["V8-follow", "listed || !this.#isUnused", "false"],
+  ],
+  "coordinator/core/election/campaign.ts": [
+    ["N11-only-voter", "known.epoch === 0", "false"],
+    ["V8-alias", "found, <<advertised>>, answered", "address"],
+    ["C1-adopt", 'keepNewest(known, answer["ballot"]', "continue;"],
+    [
+      "C1-again",
+      "if (known.state !== state)",
+      "if (hasMajority(state, promised)) return yield* proposeState(candidate, known.state, epoch);",
+    ],
+    ["C1-rewrite", "const text = encodeState(state);", 'return { type: "won", epoch, ballot, state };'],
+    ["V5-old", "hasMajority(before, yes)", "true"],
+  ],
+  "coordinator/core/election/voter-set.ts": [
+    [
+      "V5",
+      "<<nextVoterSets(state, conditions)>>.find",
+      "nextVoterSets(state, conditions).map(() => targetVoters(state, conditions))",
+    ],
+  ],
+  "shared/model/voter.ts": [
+    ["V1", "if (!record) throw", 'record ??= { promised: 0, owner: "", ballot: ZERO, state: "" };'],
+    ["V2", "owner === known.owner", "true"],
+    ["V2", "owner !== known.owner", "false"],
+    ["V3", "ballot[0] < known.promised", "false"],
+  ],
+  "coordinator/core/leader.ts": [["V6-replaced", "this.#host.voters.recordAddress(node, address)", "undefined"]],
+  "coordinator/core/requests/topology.ts": [["N1-join", "!hasLostDisk", "true"]],
+  "coordinator/core/requests/rejoin.ts": [
+    ["V6-join", "if (<<hasLeft>> ||", "false"],
+    ["V6-sender", "if (<<!isSender>>)", "false"],
+  ],
+  "coordinator/core/replicas/failure-detector.ts": [["V6-witness", "=== true && <<isSameNode>>", "true"]],
+  "coordinator/core/election/standby-list.ts": [
+    ["V7", "isReachable === true", "true"],
+    ["V7-stalled", "<<this.#endPolls()>>; // V7", "undefined"],
+  ],
+  "coordinator/core/election/handover.ts": [["V7-once", "this.#attempt?.done !== false", "true"]],
+};
