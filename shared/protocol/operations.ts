@@ -212,6 +212,8 @@ const WATCHED = {
   since: { type: "text", optional: true, charsMax: 64, about: "the cursor of an earlier change, or `now`" },
   /** The timeline of `since` (cursor.ts). */
   timeline: { type: "text", optional: true, charsMax: 8 },
+  /** Also a part of `since`. The previous release may be sent it, and ignores it. */
+  newest: { type: "integer", optional: true, since: { revision: 6, when: () => false } },
 } as const;
 /** The client numbers the watches of a connection. */
 const WATCH = { type: "integer" } as const;
@@ -329,7 +331,7 @@ export const OPERATIONS = {
       /** The follower returns the `token` of each cursor that it has stored. */
       acknowledges: FLAG,
     },
-    app: ["prefix", "since", "timeline"],
+    app: ["prefix", "since", "timeline", "newest"],
   },
   /**
    * Precedes the next four requests on a connection. Its answers carry the changes and cursors of
@@ -346,7 +348,7 @@ export const OPERATIONS = {
       /** Asks for the `commit` of a change (W11). It is only a hint. */
       siblings: FLAG,
     },
-    app: ["watch", "prefix", "since", "timeline", "siblings"],
+    app: ["watch", "prefix", "since", "timeline", "newest", "siblings"],
   },
   endwatch: { ...WATCHING, fields: { watch: WATCH }, app: ["watch"] },
   /** Backpressure for one watch (W10). Without `paused`, the watch resumes. */

@@ -67,7 +67,14 @@ export class Voter {
   prepare(line: NodeRequestOf<"prepare">): PendingAnswer {
     this.#check(line.cluster, line.voter);
     this.#checkWatermark(line.mark);
-    return this.#answerVote(() => this.#withNewest(prepare(this.#control.state.voter, line.epoch, line.owner)));
+    const vote = this.#answerVote(() => {
+      const decision = this.#withNewest(prepare(this.#control.state.voter, line.epoch, line.owner));
+      // W12: otherwise the old leader could store a newer version than this answer has.
+      if (line.onlyCopy === true) this.#control.raiseFence(line.epoch);
+      return decision;
+    });
+    if (line.onlyCopy !== true) return vote;
+    return { body: { ...vote.body, newest: this.#control.newest }, durableAt: this.#control.appended };
   }
 
   /**

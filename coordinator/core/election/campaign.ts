@@ -29,11 +29,12 @@ import {
   compare,
   type Incarnation,
   type OwnerId,
+  type Version,
   ZERO,
 } from "../../../shared/model/record.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import type { Answer } from "../replicas/link.ts";
-import { withNewTimeline } from "../watch/timelines.ts";
+import { isOnlyCopy, withNewTimeline } from "../watch/timelines.ts";
 import {
   type Agreement,
   ASK_AGAIN_MS,
@@ -359,10 +360,11 @@ function* prevote(
 function* collectPromises(candidate: VoterCandidate, known: Discovery): Coroutine<CampaignResult> {
   const epoch = known.epoch + 1;
   const promised = new Set<string>();
+  let inherited: Version | undefined;
   for (;;) {
     const state = known.state as ClusterState;
     const open = missingVoters(state, promised);
-    const vote = { epoch, owner: candidate.owner };
+    const vote = { epoch, owner: candidate.owner, ...(isOnlyCopy(state) && { onlyCopy: true }) };
     const asked = open.map((voter) => candidate.voters.prepare(state, voter, vote));
     const missing = votesNeeded(state.voters) - (state.voters.length - open.length);
     const found = new Map<string, Answer>();
@@ -376,6 +378,7 @@ function* collectPromises(candidate: VoterCandidate, known: Discovery): Coroutin
     for (const [id, answer] of found) {
       if (!succeeded(answer)) continue;
       promised.add(voteOf(id, memberOf(state, id)?.incarnation));
+      inherited = answer["newest"] as Version | undefined;
       keepNewest(known, answer["ballot"] as Ballot, answer["state"] as string);
     }
     if (known.state !== state) continue;
@@ -383,7 +386,7 @@ function* collectPromises(candidate: VoterCandidate, known: Discovery): Coroutin
       const without = missingVoters(state, promised);
       return { type: "waiting", missing: without, ...explainOldCopies(candidate, without) };
     }
-    return yield* proposeState(candidate, state, epoch);
+    return yield* proposeState(candidate, withNewTimeline(state, epoch, candidate.owner, inherited), epoch);
   }
 }
 
@@ -394,7 +397,7 @@ function* proposeState(candidate: VoterCandidate, adopted: ClusterState, epoch: 
   const located = <T extends Voter | ClusterState["members"][number]>(item: T): T =>
     ({ ...item, address: voters.addressOf({ kind: "node", ...item }) }) as T;
   const state: ClusterState = {
-    ...withNewTimeline(adopted, epoch, owner),
+    ...adopted,
     leader: { owner, address },
     members: adopted.members.map(located),
     voters: adopted.voters.map(located),

@@ -67,7 +67,11 @@ export class Voters {
     return answer;
   }
 
-  prepare(state: ClusterState, voter: Voter, vote: Pick<NodeRequestOf<"prepare">, "epoch" | "owner">): Future<Answer> {
+  prepare(
+    state: ClusterState,
+    voter: Voter,
+    vote: Pick<NodeRequestOf<"prepare">, "epoch" | "owner" | "onlyCopy">,
+  ): Future<Answer> {
     const request = { ...this.#addressee(state, voter), ...vote };
     if (voter.id === this.local.id) return this.local.prepare(request);
     return onlyFrom(state, voter, this.#callWhenConnected(this.addressOf(voter), { op: "prepare", ...request }));

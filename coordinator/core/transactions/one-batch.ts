@@ -61,7 +61,10 @@ export function writeOneBatch(epoch: Epoch, writes: readonly WriteOp[], stored: 
     epoch.replicas.countCall(slot.members, "writes");
   }
   ownLog.whenDurable(position, () => {
-    for (const write of writes) readCache.writeStored(write);
+    for (const write of writes) {
+      readCache.writeStored(write);
+      epoch.noteStored(write.version);
+    }
     stored();
     doubts.versions.settled(group);
     for (const { slot } of writes) epoch.slot(slot).operationEnded();

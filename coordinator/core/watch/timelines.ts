@@ -1,26 +1,56 @@
-// Detects cursors from a history that the cluster has lost (W7).
+// Detects cursors from a history that the cluster has lost (W7, W12).
 //
 // When old data directories are put back, epochs are won a second time, and versions repeat. So
 // each election also records a random name for its epoch, the timeline, and cursors carry it.
+//
+// A snapshot of a running store has the right timeline, but lacks its end. An only copy has no
+// other voter to notice that (N11). So its cursors name its newest write, and its elections record
+// the newest write that it still has.
 import type { ClusterState, Member } from "../../../shared/model/cluster-state.ts";
 import type { Coroutine } from "../coroutine.ts";
-import type { Cursor } from "../../../shared/protocol/cursor.ts";
-import type { OwnerId } from "../../../shared/model/record.ts";
+import type { Cursor, CursorHistory } from "../../../shared/protocol/cursor.ts";
+import { compare, highest, type OwnerId, type Version, ZERO } from "../../../shared/model/record.ts";
 import type { Epoch } from "../epoch.ts";
 
 /** The state has the timelines of so many elections. */
 const TIMELINES_MAX = 100;
 const TIMELINE_CHARS = 8;
 
-/** The state with which a candidate begins an epoch. Its id is random, and new with each start. */
-export function withNewTimeline(state: ClusterState, epoch: number, owner: OwnerId): ClusterState {
-  const timeline = [epoch, owner.slice(0, TIMELINE_CHARS)] as const;
+export function isOnlyCopy({ members, voters }: ClusterState): boolean {
+  return members.length === 1 && voters.length === 1;
+}
+
+/**
+ * The state with which a candidate begins an epoch. Its id is random, and new with each start.
+ * @param inherited The newest version of an only copy. A newer write may be a purged tombstone.
+ */
+export function withNewTimeline(state: ClusterState, epoch: number, owner: OwnerId, inherited?: Version): ClusterState {
+  const named = [epoch, owner.slice(0, TIMELINE_CHARS)] as const;
+  const timeline =
+    inherited && isOnlyCopy(state) ? ([...named, highest(inherited, state.purged ?? ZERO)] as const) : named;
   return { ...state, timelines: [...(state.timelines ?? []), timeline].slice(-TIMELINES_MAX) };
 }
 
 /** Undefined for the first epoch, which cannot repeat, and if an older version has led it. */
-export function timelineOf({ timelines = [] }: ClusterState, epoch: number): string | undefined {
+function timelineOf({ timelines = [] }: ClusterState, epoch: number): string | undefined {
   return timelines.find(([number]) => number === epoch)?.[1];
+}
+
+/** What the cursors that are issued now say about their history. */
+export function historyOf({ state, number, newestStored }: Epoch): CursorHistory {
+  const timeline = timelineOf(state, number);
+  return {
+    ...(timeline !== undefined && { timeline }),
+    ...(isOnlyCopy(state) && newestStored > 0 && { newest: newestStored }),
+  };
+}
+
+/** Whether a later election has found less than was stored when the cursor was issued (W12). */
+export function coversLostWrites({ timelines = [] }: ClusterState, { version: [epoch], newest }: Cursor): boolean {
+  if (newest === undefined) return false;
+  return timelines.some(
+    ([number, , inherited]) => number > epoch && inherited !== undefined && compare([epoch, newest], inherited) > 0,
+  );
 }
 
 /**

@@ -1,4 +1,4 @@
-// Serves the change stream: publishes changes of keys to watchers (W1 to W11). Changes of one key
+// Serves the change stream: publishes changes of keys to watchers (W1 to W12). Changes of one key
 // arrive in order, and its latest state is never missed. Intermediate states may be skipped, and
 // the latest may be repeated.
 //
@@ -14,7 +14,7 @@ import { KvError } from "../../../shared/errors.ts";
 import { isJournal } from "../../../shared/model/journal.ts";
 import { LEASE_MS } from "../../../shared/limits.ts";
 import type { FollowerStatus } from "../../../shared/protocol/client-messages.ts";
-import { cursorCluster, formatCursor, parseCursor, withTimeline } from "../../../shared/protocol/cursor.ts";
+import { cursorCluster, formatCursor, parseCursor, withHistory } from "../../../shared/protocol/cursor.ts";
 import type { RequestOf, RequestOfKind } from "../../../shared/protocol/operations.ts";
 import { compare, equal, highest, originOf, utf8Bytes, type Version, ZERO } from "../../../shared/model/record.ts";
 import type { Leader } from "../leader.ts";
@@ -27,7 +27,7 @@ import { canReceive, type Line, Outlet, sendTo, SINGLE, type WatchClients, type 
 import { PrefixIndex } from "./prefix-index.ts";
 import { type Use, WatchQuota } from "./quota.ts";
 import { withSiblings } from "./siblings.ts";
-import { isOnLostTimeline, timelineOf } from "./timelines.ts";
+import { coversLostWrites, historyOf, isOnLostTimeline } from "./timelines.ts";
 
 /**
  * After a round with more than a few changes, the next ones are batched, for 1 ms longer per ten
@@ -220,9 +220,8 @@ export class Watches {
   /** W2: until its first cursor, its client has nothing else to resume from. */
   #sendStart(watcher: Watcher, version: Version): void {
     const { state, epoch } = this.leader;
-    const timeline = timelineOf(state, epoch.number);
     const start = formatCursor(version, cursorCluster(state.cluster));
-    watcher.outlet.send([watcher], { start, ...(timeline !== undefined && { timeline }) });
+    watcher.outlet.send([watcher], { start, ...historyOf(epoch) });
   }
 
   #remove(watcher: Watcher): void {
@@ -249,7 +248,8 @@ export class Watches {
   }
 
   /** @throws KvError BAD_REQUEST, NO_LEADER */
-  #startOf({ prefix = "", since, timeline }: RequestOf<"watch" | "addwatch">): Start {
+  #startOf(request: RequestOf<"watch" | "addwatch">): Start {
+    const { prefix = "", since } = request;
     const { epoch, state } = this.leader;
     if (since === undefined) return { state: "new", since, isRewound: false };
     if (since === "now") {
@@ -259,14 +259,15 @@ export class Watches {
       const missesNothing = hasPublishedAll && canResume(this.leader, settled);
       return { state: missesNothing ? "live" : "new", since: settled, isRewound: false, isNow: true };
     }
-    const cursor = parseCursor(withTimeline(since, timeline));
+    const cursor = parseCursor(withHistory(since, request));
     if (!cursor) throw new KvError("BAD_REQUEST", "since: must be the cursor of an earlier change");
     if (cursor.cluster !== cursorCluster(state.cluster)) {
       const text = "since: this cursor is from another cluster; leave it out to start from the present keys";
       throw new KvError("BAD_REQUEST", text);
     }
     if (cursor.version[0] > epoch.number) return { state: "ahead", since: undefined, isRewound: true };
-    if (isOnLostTimeline(state, cursor)) return { state: "new", since: undefined, isRewound: true }; // W7
+    if (isOnLostTimeline(state, cursor) || coversLostWrites(state, cursor))
+      return { state: "new", since: undefined, isRewound: true }; // W7, W12
     return { state: "new", since: cursor.version, isRewound: false };
   }
 
@@ -439,14 +440,13 @@ export class Watches {
 
   #cursorFor({ client }: Outlet): Line {
     const { state, epoch, heartbeats } = this.leader;
-    const timeline = timelineOf(state, epoch.number);
     const clock = this.#clients.clockOf(client);
     // Once the lease has run out, another leader may be confirming writes (C10).
     const staleMs = Math.max(0, heartbeats.unconfirmedMs - LEASE_MS);
     const token = this.#followers.cursorSent(client, epoch.timers.now);
     return {
       cursor: formatCursor(this.#sentUpTo, cursorCluster(state.cluster)),
-      ...(timeline !== undefined && { timeline }),
+      ...historyOf(epoch),
       ...(clock !== undefined && { asOf: Math.floor(clock - staleMs) }),
       ...(token !== undefined && { token }),
     };

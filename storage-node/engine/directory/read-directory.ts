@@ -6,7 +6,8 @@ import { decodeState } from "../../../shared/model/cluster-state.ts";
 import { compare, type Incarnation, ZERO } from "../../../shared/model/record.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { fieldsInFile } from "../../../shared/process/data-directory.ts";
-import { RecordCursor } from "../codec.ts";
+import { highest, type Version } from "../../../shared/model/record.ts";
+import { RecordCursor, versionAt } from "../codec.ts";
 import { applyRecord, cloneControlState, hasReplicas, slotState } from "../control-state.ts";
 import type { ControlState } from "../engine.ts";
 import { RegisterStore } from "../register-store.ts";
@@ -31,6 +32,8 @@ export interface Contents {
   readonly registers: RegisterStore;
   readonly control: ControlState;
   readonly recovered: ReadLog;
+  /** The highest version in the table and the log. */
+  readonly newest: Version;
   /** That of `control`, unless the log has gaps: then the newest that any file has. */
   readonly membership: Membership;
   /** For people. */
@@ -52,11 +55,15 @@ export async function readContents(
     newestInTable: meta.newest,
   });
   for (const slot of meta.purging ?? []) registers.purge(slot);
+  let { newest } = meta;
   const replay = (payload: Buffer): void => {
     for (const cursor = new RecordCursor(payload); cursor.next();) {
       const record = cursor.control;
       if (record) applyRecord(registers, control, record);
-      else registers.write(cursor.slot, cursor.key, cursor);
+      else {
+        registers.write(cursor.slot, cursor.key, cursor);
+        newest = highest(newest, versionAt(cursor.bytes, cursor.start));
+      }
     }
   };
   const read = await readLog({ files, directory, from: meta, replay, log, now: monotonicMs });
@@ -76,7 +83,7 @@ export async function readContents(
     // A node of a cluster needs no register to heal from the others (N13).
     lost !== undefined && !hasReplicas(membership) ? lost : undefined,
   ].filter((fault) => fault !== undefined);
-  return { summaries, registers, control, recovered, membership, faults };
+  return { summaries, registers, control, recovered, newest, membership, faults };
 }
 
 /** @param batchInTable A durable batch follows it, because that begins each checkpoint. */

@@ -1,6 +1,6 @@
 // What one simulated watch knows of its keys, and the checks of what it receives: no key goes back
 // (W3), and no cursor has passed a change that arrives later (W2, W9, W10).
-import { parseCursor, resumeFields, withTimeline } from "../../../shared/protocol/cursor.ts";
+import { parseCursor, resumeFields, withHistory } from "../../../shared/protocol/cursor.ts";
 import { compare, format, highest, parsePair, type Version, ZERO } from "../../../shared/model/record.ts";
 import type { Seen } from "../checkers/serializability.ts";
 import type { Message } from "../world/network.ts";
@@ -77,7 +77,7 @@ export class WatchedCopy {
       this.dropCursor();
     }
     if (line["start"] !== undefined) {
-      this.#cursor = withTimeline(line["start"] as string, line["timeline"] as string | undefined);
+      this.#cursor = withHistory(line["start"] as string, line);
       this.#start = parseCursor(this.#cursor)?.version;
     }
     for (const change of (line["changes"] ?? []) as readonly Change[]) this.#changed(change);
@@ -85,7 +85,7 @@ export class WatchedCopy {
 
   /** Takes the cursor of a line. */
   reached(line: Message): void {
-    this.#cursor = withTimeline(line["cursor"] as string, line["timeline"] as string | undefined);
+    this.#cursor = withHistory(line["cursor"] as string, line);
     this.#listener.marked(this.name, [...this.#seen.values()]);
   }
 
