@@ -90,6 +90,8 @@ export interface WindowRequest {
   readonly prefix: string;
   /** Only keys that have changed since this version. Undefined: all. */
   readonly since?: Version;
+  /** With a prefix, every member adds the small values. Those that are agreed need no read (C12). */
+  readonly withValues?: boolean;
   /** Only this part of the first slot. Old tombstones are left out. */
   readonly range?: SortedRange | undefined;
   /** For a caller that cannot read the keys of a range on which the replicas disagree. */
@@ -139,11 +141,14 @@ export function isIn({ from, to }: SortedRange, key: string): boolean {
 
 function listingOf(
   { epoch }: Lister,
-  { from, prefix, since, range, keepsTombstones = false }: WindowRequest,
+  { from, prefix, since, range, withValues = false, keepsTombstones = false }: WindowRequest,
   slots: readonly WindowSlot[],
 ): Listing<WindowSlot> {
-  if (!range)
-    return new Listing(slots, { sizes: true, ...(prefix !== "" && { prefix }), ...(since && { since }) }, from);
+  if (!range) {
+    // Without a prefix, a node takes a listing with values for a copy, and refuses it in a purge.
+    const search = prefix !== "" && { prefix, values: withValues };
+    return new Listing(slots, { sizes: true, ...search, ...(since && { since }) }, from);
+  }
   const [{ slot, members }] = slots as [WindowSlot];
   // C12: members without a hint have everything that is settled, so they have the same old deletes.
   const mayDiffer = keepsTombstones || members.some((id) => epoch.hints.has(id, slot.slot));

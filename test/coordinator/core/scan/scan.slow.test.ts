@@ -66,6 +66,24 @@ test("a scan of an empty cluster is one empty page", () => {
   expect(world.ask({ op: "scan" })).toEqual({ id: expect.any(Number) as number, status: "ok", keys: [] });
 });
 
+test("C12: a scan with a prefix gets small values with the listing, and reads large ones", () => {
+  const world = cluster(1);
+  const values = { "k:small": "s".repeat(2_048), "k:large": "l".repeat(2_049) };
+  for (const [key, value] of Object.entries(values)) world.ask({ op: "put", key, value });
+  world.runFor(1_000);
+  let [requests, listings] = ["", ""];
+  world.network.intercept = ({ message }) => {
+    const text = JSON.stringify(message);
+    if (message["ops"] ?? message["reads"]) requests += text;
+    else if (text.includes('"sizes"')) listings += text;
+    return undefined;
+  };
+  const entries = world.ask({ op: "scan", prefix: "k:", values: true })["entries"] as Message[];
+  expect(Object.fromEntries(entries.map(({ key, value }) => [key, value]))).toEqual(values);
+  expect(Object.keys(values).filter((key) => requests.includes(key))).toEqual(["k:large"]);
+  expect(Object.values(values).filter((value) => listings.includes(value))).toEqual([values["k:small"]]);
+});
+
 test("every key appears exactly once, whatever the size of the pages", () => {
   const world = cluster(2);
   const keys = numbered("key ", 400);
