@@ -63,7 +63,8 @@ const QUOTINGS: readonly ((key: string) => string)[] = [(key) => `"${key}"`, JSO
 /** An error is about the key in its details, or else about any key of the request. */
 export function errorWithoutPrefix(error: KvError, request: ClientMessage, prefix: string): KvError {
   const { code, details } = error;
-  const keys = keysIn(request);
+  const met = request.op === "scan" ? details["key"] : undefined;
+  const keys = typeof met === "string" ? [met.slice(prefix.length)] : keysIn(request);
   const named = keys.find((key) => details["key"] === prefix + key);
   // Short keys first, so that a key that itself begins with the prefix loses it only once.
   const candidates = named === undefined ? keys.toSorted((a, b) => a.length - b.length) : [named];

@@ -260,7 +260,7 @@ export class BatchOperations {
       return this.#runOne(op, wait, handle, valueBytesMax);
     } catch (error) {
       if (!(error instanceof KvError)) throw error;
-      return refuse(error.code, error.message);
+      return refuse(error.code, error.message, error.details);
     }
   }
 

@@ -122,6 +122,10 @@ export function* listWindow(leader: Lister, request: WindowRequest): Coroutine<W
   }
   const listing = listingOf(leader, request, slots);
   yield* listing.nextPage(request.waits ?? leader.epoch.peers, request.limit, LIST_TIMEOUT_MS);
+  // Damage to an only copy must not hide the slots that other nodes have before it.
+  const [damaged] = listing.refusals.find(({ answer }) => answer.code === "DAMAGED")?.slots ?? [];
+  if (damaged?.membership.length === 1 && damaged.slot.slot > from.slot)
+    return yield* listWindow(leader, { ...request, width: damaged.slot.slot - from.slot });
   if (listing.refusals.length > 0)
     return { type: "refused", refusals: new Map(listing.refusals.map(({ member, answer }) => [member, answer])) };
   // Slots that have other members by now do not count.

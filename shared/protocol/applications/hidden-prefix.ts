@@ -65,17 +65,24 @@ export class HiddenPrefix {
     if (!isListing(request)) return shown as Answer;
     const { keys, cursor } = shown as { readonly keys: readonly string[]; readonly cursor?: string };
     shown["keys"] = keys.map(own).filter((key) => key !== "");
-    const start = BEFORE_CURSOR_KEY.exec(cursor ?? "")?.[0];
-    if (start !== undefined) shown["cursor"] = start + own(cursor?.slice(start.length));
+    if (cursor !== undefined) shown["cursor"] = this.#ownCursor(cursor);
     return shown as Answer;
   }
 
   /** Messages have their key in double quotes. */
   error<Thrown>(error: Thrown): Thrown | KvError {
     if (this.#prefix === "" || !(error instanceof KvError)) return error;
-    const { key } = error.details;
-    const details = typeof key === "string" ? { key: key.slice(this.#prefix.length) } : {};
+    const { key, cursor } = error.details;
+    const details = {
+      ...(typeof key === "string" && { key: key.slice(this.#prefix.length) }),
+      ...(typeof cursor === "string" && { cursor: this.#ownCursor(cursor) }),
+    };
     return new KvError(error.code, error.message.replace(`"${this.#prefix}`, '"'), { ...error.details, ...details });
+  }
+
+  #ownCursor(cursor: string): string {
+    const start = BEFORE_CURSOR_KEY.exec(cursor)?.[0];
+    return start === undefined ? cursor : start + cursor.slice(start.length + this.#prefix.length);
   }
 
   #whole(text: string, what: "key" | "prefix"): string {

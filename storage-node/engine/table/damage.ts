@@ -127,7 +127,7 @@ export function damagedError(slot: number, key: string | undefined): KvError {
     key === undefined
       ? `slot ${slot} cannot be listed, because it is damaged on disk. Run \`holdfast verify\``
       : `the key ${quotedKey(key)} is damaged on disk. A put replaces it. To check the rest, run \`holdfast verify\``;
-  return new KvError("DAMAGED", text);
+  return new KvError("DAMAGED", text, key === undefined ? {} : { key });
 }
 
 /** What to do if the table has no replicas. @param command Salvages it. */
