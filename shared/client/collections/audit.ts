@@ -11,6 +11,7 @@ import { toJson } from "../json.ts";
 import type { CommitOptions } from "../options.ts";
 import { Transaction } from "../transaction.ts";
 import { limitsOf } from "./arguments.ts";
+import { Damage } from "./upkeep/damage.ts";
 import type { Seen } from "./definition.ts";
 import { EmptyFields } from "./drift.ts";
 import { entriesOf, type EntryKey, type RecordKey, recordKey, type StoredIndex } from "./format.ts";
@@ -41,9 +42,10 @@ export async function audit(
 ): Promise<CollectionProblem[]> {
   await patiently(options, () => optimistically(options, () => store.definition.checkCopies(limitsOf(options))));
   const problems: CollectionProblem[] = [];
+  const damage = new Damage(store);
   const report = async (examine: Examination): Promise<void> => {
-    for (const { problem } of await confirmed(store, mode, options, examine))
-      if (problems.length < COLLECTION_PROBLEMS_MAX) problems.push(problem);
+    const findings = await damage.around((guarded) => confirmed(store, mode, options, (raw) => examine(guarded(raw))));
+    for (const { problem } of findings ?? []) if (problems.length < COLLECTION_PROBLEMS_MAX) problems.push(problem);
   };
   const emptyFields = new EmptyFields(store.declaration);
   await walk(store, options, {
@@ -54,7 +56,8 @@ export async function audit(
     onEntry: (entry) => report((view) => examineEntry(store, view, entry)),
   });
   emptyFields.warn();
-  return problems;
+  if (mode === "repair") await damage.deleteStrays(options);
+  return [...damage.problems, ...problems].slice(0, COLLECTION_PROBLEMS_MAX);
 }
 
 /** @throws KvError CONDITION_FAILED, INVALID_VALUE or TOO_LARGE if the record cannot be indexed */
@@ -133,7 +136,7 @@ function refusalOf(store: Store, at: RecordKey, check: () => void): Finding[] {
 }
 
 /** If the schema supplies or changes an indexed field, a list lacks a record that seems to match. */
-function checkIndexedFields(store: Store, { own }: Seen, at: RecordKey, text: string): void {
+export function checkIndexedFields(store: Store, { own }: Seen, at: RecordKey, text: string): void {
   const asRead = toJson(at.key, decode(store.declaration.schema, at, text));
   if (asRead === text) return;
   const [read, stored] = [fieldsIn(asRead), fieldsIn(text)];

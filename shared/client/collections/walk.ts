@@ -1,11 +1,12 @@
 // Visits the keys of a collection, a page at a time, so that upkeep needs bounded memory. Each step
 // is idempotent, and is repeated after a conflict or a failover.
-import { KvError } from "../../errors.ts";
+import { isDamaged, KvError } from "../../errors.ts";
 import { backoffMs } from "../deadline.ts";
 import type { Entry } from "../entry.ts";
 import type { CommitOptions, ScanOptions } from "../options.ts";
 import { CONCURRENT, retryConflicts } from "../requests/retry-conflicts.ts";
 import { isRetryable, retryTransient } from "../requests/retry-transient.ts";
+import type { ScanPage } from "../results.ts";
 import { RUNS_MAX } from "../transaction.ts";
 import { untracked } from "../transactions/forgotten-tx.ts";
 import { limitsOf } from "./arguments.ts";
@@ -17,7 +18,7 @@ import type { UpkeepOptions } from "./types.ts";
 
 const PAGE_KEYS = 500;
 /** Leaves half of the definition's copies to the application's writes. */
-const CONCURRENT_VISITS = DEFINITION_COPIES / 2;
+export const CONCURRENT_VISITS = DEFINITION_COPIES / 2;
 /** With the default timeout, these outlast a slow failover. */
 const ATTEMPTS_MAX = 5;
 
@@ -30,6 +31,8 @@ export interface Position {
 export interface Walk {
   readonly prefix: string;
   readonly start?: Position | undefined;
+  /** Sees each page first, with its values. @returns the keys that need no further visit */
+  readonly onValues?: (page: readonly Entry[]) => Promise<ReadonlySet<string>>;
   readonly onRecord?: (record: RecordKey) => Promise<unknown>;
   readonly onEntry?: (entry: EntryKey) => Promise<unknown>;
   /** Called after each page but the last. @returns whether to continue */
@@ -38,18 +41,26 @@ export interface Walk {
 
 /** Visits each key that exists from start to end. An error names its record in `details`. */
 export async function walk(store: Store, options: UpkeepOptions, plan: Walk): Promise<void> {
-  const { prefix, onPage } = plan;
+  const { prefix, onValues, onPage } = plan;
   let { cursor, records } = plan.start ?? { cursor: undefined, records: 0 };
   do {
-    const scan = { prefix, cursor, pageKeys: PAGE_KEYS, ...limitsOf(options) };
-    const page = await patiently(options, () => store.client.scanPage(scan));
+    const scan = { prefix, cursor, pageKeys: PAGE_KEYS, values: onValues !== undefined, ...limitsOf(options) };
+    const page = await patiently(options, () => store.client.scanPage(scan)).catch(pageOfDamage);
     const keys = page.keys.flatMap((key) => parseKey(store.root, key) ?? []);
-    await visitAll(store, options, plan, keys);
+    const done = await onValues?.(page.entries ?? []);
+    await visitAll(store, options, plan, done ? keys.filter(({ key }) => !done.has(key)) : keys);
     ({ cursor } = page);
     records += keys.filter((key) => "id" in key).length;
     if (cursor !== undefined && onPage && !(await patiently(options, () => onPage({ cursor, records })))) return;
     options.onProgress?.({ records });
   } while (cursor !== undefined);
+}
+
+/** A damaged key is visited like any other, so it only fails a visit that needs its value. */
+function pageOfDamage(error: unknown): ScanPage {
+  const { key, cursor } = isDamaged(error) ? error.details : {};
+  if (typeof key !== "string" || typeof cursor !== "string") throw error;
+  return { keys: [key], entries: [], cursor };
 }
 
 /** After an error, it starts no further visit, and waits for the running ones. */
