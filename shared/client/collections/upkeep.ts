@@ -7,6 +7,7 @@ import { partlyDeleted } from "../../protocol/delete-pages.ts";
 import { attempt } from "../attempt.ts";
 import { limitsOf } from "./arguments.ts";
 import { indexRecord } from "./audit.ts";
+import { indexPage } from "./upkeep/build-batches.ts";
 import type { Seen } from "./definition.ts";
 import { warnOfDrops, warnOfNewSchema } from "./drift.ts";
 import { type Definition, definitionKey, progressKey, recordPrefix } from "./format.ts";
@@ -72,6 +73,7 @@ async function build(store: Store, seen: Seen, options: UpkeepOptions): Promise<
   await walk(store, options, {
     prefix: root,
     start: saved["of"] === of ? (saved["position"] as Position) : undefined,
+    onValues: (page) => indexPage({ store, seen, numbers, limits: options }, page),
     onRecord: (at) => indexRecord(store, at, numbers, options),
     onPage: async (position) => {
       const save = client.atomic().check(definitionKey(root, 0), seen.version ?? null);

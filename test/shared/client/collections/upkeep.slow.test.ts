@@ -18,6 +18,7 @@ import {
   type Users,
   useStore,
 } from "./users.ts";
+import { toArray } from "../../../support/to-array.ts";
 
 useStore();
 
@@ -96,16 +97,13 @@ test("a build resumes, reports its progress, and has at most 16 commits in fligh
   expect(commits.now).toBe(0);
   expect(commits.most).toBeLessThanOrEqual(16);
   await expect(declared(NEW).count(...RANK)).rejects.toMatchObject(NOT_READY);
-  const indexed = Object.keys(await stored("users::rank")).length;
-  let reads = 0;
-  const users = declared(
-    NEW,
-    afterGets(async (key) => key.includes("record:") && reads++),
-  );
+  const indexed = await toArray(kv.scan({ prefix: "users::rank", values: true }));
+  const users = declared(NEW);
   const progress: number[] = [];
   await users.prepare({ onProgress: ({ records }) => void progress.push(records) });
-  expect(indexed).toBeGreaterThan(0);
-  expect([reads, progress.at(-1), await users.count(...RANK)]).toEqual([MANY - indexed, MANY, MANY]);
+  expect(indexed.length).toBeGreaterThan(0);
+  for (const { key, version } of indexed) expect((await kv.get(key))?.version).toBe(version);
+  expect([progress.at(-1), await users.count(...RANK)]).toEqual([MANY, MANY]);
   expect(await kv.get("users:definition~progress")).toBeNull();
 });
 
@@ -152,8 +150,22 @@ test.each([true, false])("old duplicates stop a build until one is deleted (the 
 test("a build notices a duplicate that is inserted between its read and its commit", async () => {
   const old = await prepared(OLD);
   await fill(old, "a");
-  const slow = afterGets(async (key) => key.includes("email.") && (await attempt(fill(old, "A"))));
+  let commits = 0;
+  const slow = aroundCommits(async (commit) => {
+    if (++commits === 2) await fill(old, "A"); // the first one stores the definition
+    return await commit();
+  });
   await expect(prepared(UNIQUE, slow)).rejects.toMatchObject({ details: { index: "email", id: "a" } });
+});
+
+test.each([1, 5, 50])("a build fills its commits, also with records of %i entries", async (entries) => {
+  await prepared({});
+  const ids = names(300 / entries);
+  await kv.putMany(ids.map((id) => [`users::record:${id}`, JSON.stringify({ id, tags: names(entries) })]));
+  const send = vi.fn<Parameters<typeof aroundCommits>[0]>((commit) => commit());
+  const users = await prepared({ indexes: { tags: { by: ["tags"] } } }, aroundCommits(send));
+  expect(send.mock.calls.length).toBeLessThanOrEqual(2 + Math.ceil(ids.length / Math.floor(127 / (1 + entries))));
+  expect(await users.count("tags", { tags: "n0000" })).toBe(ids.length);
 });
 
 test("a default that the index lacks stops the build, and check reports later records of old code", async () => {
