@@ -74,7 +74,7 @@ export const importsPointOneWay: Rule = (files) =>
 /** The Redis port, the shell and the backup use the cluster as any other client does. */
 export const clientsStayOutside: Rule = (files) =>
   files
-    .filter((file) => isOurs(file) && /^coordinator\/(?:redis|shell|backup)\//.test(file.path))
+    .filter((file) => isOurs(file) && /^coordinator\/(?:redis|shell|backup|records)\//.test(file.path))
     .flatMap((file) =>
       importsOf(file)
         .filter(({ target }) => /^coordinator\/(?:core|server|embedded)\//.test(target))
@@ -85,7 +85,7 @@ export const clientsStayOutside: Rule = (files) =>
 const LAYERS: Readonly<Record<string, readonly string[]>> = {
   shared: [".", "model metrics protocol", "net process", "client"],
   "storage-node": ["engine", "core", "."],
-  coordinator: ["core", "server", "backup", "redis", "http", "embedded", "testing", "shell", "cli", "."],
+  coordinator: ["core", "server", "records", "backup", "redis", "http", "embedded", "testing", "shell", "cli", "."],
 };
 
 function layerOf(path: string): number {

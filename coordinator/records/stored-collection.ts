@@ -1,0 +1,228 @@
+// A collection without its application's code, for the shell and the console.
+//
+// Index entries depend only on the stored JSON and the stored definition. So the client library
+// keeps them right with a schema that accepts everything. Nothing here changes a definition.
+import type { KvClient } from "../../shared/client/client.ts";
+import { checkName } from "../../shared/client/collections/arguments.ts";
+import {
+  type Definition,
+  definitionKey,
+  groupsOf,
+  parseKey,
+  recordKey,
+  recordPrefix,
+  rootOf,
+  scopeOf,
+  type StoredIndex,
+} from "../../shared/client/collections/format.ts";
+import type { TenantRecords } from "../../shared/client/collections/types.ts";
+import { textOf } from "../../shared/client/collections/views.ts";
+import { firstEntries } from "../../shared/client/collections/walk.ts";
+import type { CommitOptions } from "../../shared/client/options.ts";
+import type { StandardSchema } from "../../shared/client/schema.ts";
+import type { Transaction } from "../../shared/client/transaction.ts";
+import { badRequest, KvError } from "../../shared/errors.ts";
+import { type Fields, fieldsIn, isObject, jsonIn } from "../../shared/json.ts";
+import { LIST_LIMIT_DEFAULT } from "../../shared/limits.ts";
+import { quotedKey } from "../../shared/text.ts";
+import { currentIndexes } from "./definitions.ts";
+import { definitionIn } from "./keys.ts";
+import { fitsNumber } from "./typed-json.ts";
+
+export type PlainRecord = Fields & { readonly id: string };
+/** The library's methods, without those that change a definition. */
+type Records = TenantRecords<PlainRecord, PlainRecord, Record<string, {}>, Record<string, unknown>>;
+/** What a user has typed for each `by` field of an index. */
+export type TypedValues = Readonly<Record<string, string>>;
+
+export interface OpenOptions extends CommitOptions {
+  readonly prefix?: string | undefined;
+  readonly tenant?: string | undefined;
+  /** Gets each record that a page leaves out, because it is no JSON object with its key's id. */
+  readonly onInvalid?: ((id: string) => void) | undefined;
+}
+
+export interface Selection {
+  /** Default: all records, in no order. */
+  readonly index?: string | undefined;
+  readonly values?: TypedValues | undefined;
+}
+
+export interface PageOptions extends Selection {
+  readonly limit?: number | undefined;
+  readonly after?: string | undefined;
+  readonly reverse?: boolean | undefined;
+}
+
+export interface Page {
+  readonly items: readonly PlainRecord[];
+  readonly next: string | undefined;
+}
+
+export interface RecordText {
+  /** As it is stored. After a raw write, it may not be JSON. */
+  readonly text: string;
+  readonly version: string;
+  readonly expiresAt: Date | undefined;
+}
+
+const ANYTHING: StandardSchema = { "~standard": { version: 1, validate: (value) => ({ value }) } };
+
+/**
+ * @param options Its `timeoutMs` and `signal` also apply to the methods.
+ * @returns undefined if no definition is stored
+ * @throws KvError BAD_REQUEST for an invalid name or tenant
+ */
+export async function openCollection(
+  kv: KvClient,
+  name: string,
+  options: OpenOptions = {},
+): Promise<StoredCollection | undefined> {
+  checkName("a collection", name);
+  const { prefix = "", timeoutMs, signal } = options;
+  const client = prefix === "" ? kv : kv.prefix(prefix);
+  const entry = await client.get(definitionKey(rootOf(name), 0), { consistency: "quorum", timeoutMs, signal });
+  const definition = definitionIn(entry ? textOf(entry) : undefined);
+  return definition && new StoredCollection(client, name, definition, options);
+}
+
+export class StoredCollection {
+  readonly name: string;
+  /** One for each name. Writes maintain all that are stored. */
+  readonly indexes: readonly StoredIndex[];
+  readonly records: Records;
+  readonly limits: CommitOptions;
+  readonly #client: KvClient;
+  readonly #scope: string;
+  readonly #onInvalid: OpenOptions["onInvalid"];
+
+  constructor(client: KvClient, name: string, definition: Definition, options: OpenOptions) {
+    const { tenant, onInvalid, timeoutMs, signal } = options;
+    this.name = name;
+    this.indexes = currentIndexes(definition);
+    this.limits = { timeoutMs, signal };
+    this.#client = client;
+    this.#scope = scopeOf(rootOf(name), tenant);
+    this.#onInvalid = onInvalid;
+    const [unique, sorted] = [this.indexes.filter((one) => one.unique), this.indexes.filter((one) => !one.unique)];
+    const whole = client.collection(name, {
+      schema: ANYTHING,
+      version: definition.minVersion,
+      unique: Object.fromEntries(unique.map((index) => [index.name, index.by])),
+      indexes: Object.fromEntries(sorted.map((index) => [index.name, { by: index.by, sort: index.sort }])),
+      onInvalid: ({ details }: KvError) => onInvalid?.(String(details["id"])),
+    } as never);
+    this.records = (tenant === undefined ? whole : whole.tenant(tenant)) as unknown as Records;
+  }
+
+  async read(id: string): Promise<RecordText | undefined> {
+    const entry = await this.#client.get(recordKey(this.#scope, id).key, { consistency: "quorum", ...this.limits });
+    return entry ? { text: textOf(entry), version: entry.version, expiresAt: entry.expiresAt ?? undefined } : undefined;
+  }
+
+  /**
+   * Replaces the whole record, and keeps its expiry.
+   * @throws KvError CONDITION_FAILED: with `details.index` for a duplicate, and with
+   * `details.changed` if the record no longer has that version
+   */
+  async replace(id: string, record: Fields, version: string): Promise<void> {
+    if (record["id"] !== id) throw badRequest(`the id cannot change: keep "id": ${quotedKey(id)}`);
+    await this.#atVersion(id, version, (tx, expiresAt) => this.records.put({ ...record, id }, { tx, expiresAt }));
+  }
+
+  /** Without a version, it also removes a damaged record. @throws KvError as `replace` does */
+  async delete(id: string, version?: string): Promise<{ readonly found: boolean }> {
+    if (version === undefined) return await this.records.delete(id, this.limits);
+    await this.#atVersion(id, version, (tx) => this.records.delete(id, { tx }));
+    return { found: true };
+  }
+
+  /** A unique index gives at most one record. @throws KvError BAD_REQUEST, NOT_READY */
+  async page(options: PageOptions = {}): Promise<Page> {
+    const { values = {}, limit = LIST_LIMIT_DEFAULT, after, reverse } = options;
+    if (options.index === undefined) {
+      if (reverse) throw badRequest("only an index has an order to reverse: name one");
+      return await this.#unordered(limit, after);
+    }
+    const index = this.index(options.index);
+    const where = (await this.where(index, values)) as never;
+    if (!index.unique) return await this.records.list(index.name, where, { limit, after, reverse, ...this.limits });
+    const found = await this.records.find(index.name, where, this.limits);
+    return { items: found ? [found] : [], next: undefined };
+  }
+
+  /** @throws KvError BAD_REQUEST, NOT_READY */
+  index(name: string): StoredIndex {
+    const index = this.indexes.find((one) => one.name === name);
+    if (index?.ready) return index;
+    if (index)
+      throw new KvError("NOT_READY", `the index ${name} is not built yet: the application's prepare() builds it`);
+    const known = this.indexes.map((one) => one.name).join(", ") || "none";
+    throw badRequest(`${this.name} has no index ${quotedKey(name)}. Its indexes: ${known}`);
+  }
+
+  /**
+   * Typed text has no type: 5 may be a number or text. The meaning that has entries is taken.
+   * @throws KvError BAD_REQUEST
+   */
+  async where(index: StoredIndex, typed: TypedValues): Promise<Fields> {
+    const fields = index.by.map(({ field }) => field);
+    if (Object.keys(typed).length !== fields.length || !fields.every((field) => Object.hasOwn(typed, field))) {
+      const wanted = fields.map((field) => `${field}=<value>`).join(" ") || "no values";
+      throw badRequest(`the index ${index.name} takes ${wanted}`);
+    }
+    let meanings: Fields[] = [{}];
+    for (const [field, text] of Object.entries(typed))
+      meanings = meanings.flatMap((start) => meaningsOf(text).map((value) => ({ ...start, [field]: value })));
+    for (const values of meanings.slice(0, -1)) if (await this.#hasEntries(index, values)) return values;
+    return typed;
+  }
+
+  async #hasEntries(index: StoredIndex, values: Fields): Promise<boolean> {
+    const [group] = groupsOf(this.#scope, values, index);
+    if (group === undefined) return false;
+    if (index.unique) return (await this.#client.get(group, { consistency: "quorum", ...this.limits })) !== null;
+    return (await firstEntries(this.#client, { prefix: group, ...this.limits }, 1)).length > 0;
+  }
+
+  async #unordered(limit: number, after: string | undefined): Promise<Page> {
+    const scan = { prefix: recordPrefix(this.#scope), values: true, ...this.limits } as const;
+    const items: PlainRecord[] = [];
+    let cursor = after;
+    do {
+      const page = await this.#client.scanPage({ ...scan, cursor, pageKeys: limit - items.length });
+      for (const entry of page.entries) {
+        const at = parseKey(rootOf(this.name), entry.key);
+        if (!at || !("id" in at)) continue;
+        const record = fieldsIn(textOf(entry));
+        if (record["id"] === at.id) items.push(record as PlainRecord);
+        else this.#onInvalid?.(at.id);
+      }
+      ({ cursor } = page);
+    } while (cursor !== undefined && items.length < limit);
+    return { items, next: cursor };
+  }
+
+  async #atVersion(
+    id: string,
+    version: string,
+    write: (tx: Transaction, expiresAt: Date | undefined) => Promise<unknown>,
+  ): Promise<void> {
+    const isWritten = await this.#client.transaction(async (tx) => {
+      const entry = await tx.get(recordKey(this.#scope, id).key);
+      if (entry?.version !== version) return false;
+      await write(tx, entry.expiresAt ?? undefined);
+      return true;
+    }, this.limits);
+    if (isWritten) return;
+    const text = `another client has changed or deleted the record ${quotedKey(id)}; nothing was changed`;
+    throw new KvError("CONDITION_FAILED", text, { id, changed: true });
+  }
+}
+
+/** The text itself is last. Quotes, as in JSON, tell the text "5" from the number. */
+function meaningsOf(text: string): unknown[] {
+  const json = jsonIn(text);
+  if (json === undefined || isObject(json) || (typeof json === "number" && !fitsNumber(text))) return [text];
+  return [json, text];
+}
