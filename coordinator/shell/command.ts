@@ -264,6 +264,11 @@ export interface ShellContext {
   countStored(): void;
   /** Notes how far the command has come, for its report if it fails or is interrupted. */
   reached(stage: Stage): void;
+  /**
+   * Notes that all keys with this prefix were replaced or deleted. The collections among them are
+   * whole, so the command's writes cause no warning about their indexes.
+   */
+  replacedPrefix(prefix: string): void;
   /** Prints to standard error at once, also with `--json`. */
   warn(text: string): void;
   /** Retries idempotent work across a failover. @param work Gets the attempt number, from 1. */

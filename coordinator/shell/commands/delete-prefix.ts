@@ -90,9 +90,11 @@ export async function deleteKeys(context: ShellContext, deletion: Deletion): Pro
     return Promise.allSettled(keys.map(deleteKey));
   };
   context.reached({ writes: true, deleted, resumeWith, isBegun });
-  return await deletePages(pagesOf(context, { prefix, values: false }), deleteBatch, (total) =>
+  const all = await deletePages(pagesOf(context, { prefix, values: false }), deleteBatch, (total) =>
     context.progress(`deleted ${total} of ${countOf(Math.max(counted, total), "key")}`),
   );
+  context.replacedPrefix(prefix);
+  return all;
 }
 
 /** `3 keys with the prefix "user:"`. */
