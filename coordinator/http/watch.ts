@@ -9,7 +9,7 @@ import type { ServerResponse } from "node:http";
 import type { FastifyReply } from "fastify";
 import { KvError } from "../../shared/errors.ts";
 import type { WatchAnswer } from "../../shared/protocol/client-messages.ts";
-import { withTimeline } from "../../shared/protocol/cursor.ts";
+import { withHistory } from "../../shared/protocol/cursor.ts";
 import { asksFor } from "./answers.ts";
 import type { Backend, Following, RawAnswer } from "./backend.ts";
 import type { Route } from "./routes.ts";
@@ -139,11 +139,12 @@ function begin(reply: FastifyReply, following: Following): ServerResponse {
 
 function send(output: ServerResponse, line: RawAnswer, following: Following, resetId: string): void {
   if (output.writableEnded) return; // by a server that is closing
-  const { changes = [], reset, start, cursor = start, timeline } = line as Partial<WatchAnswer>;
+  const answer = line as Partial<WatchAnswer>;
+  const { changes = [], reset, start, cursor = start } = answer;
   const events = [
     ...(reset === true ? [`id: ${resetId}\nevent: reset\ndata: {}\n\n`] : []),
     ...changes.map((change) => `data: ${JSON.stringify(change)}\n\n`),
-    ...(cursor === undefined ? [] : [positionEvent(output, withTimeline(cursor, timeline))]),
+    ...(cursor === undefined ? [] : [positionEvent(output, withHistory(cursor, answer))]),
   ];
   // A comment serves as a keep-alive.
   output.write(events.length > 0 ? events.join("") : ":\n\n");
