@@ -19,6 +19,7 @@ import { RECOVERY_SCRIPTS } from "./recovery.ts";
 import { SCAN_SCRIPTS } from "./scans.ts";
 import { RETRY_SCRIPTS } from "./retries.ts";
 import type { Scripts } from "./script.ts";
+import { SNAPSHOT_SCRIPTS } from "./snapshots.ts";
 import { STALE_COPY_SCRIPTS } from "./stale-copies.ts";
 import { STORAGE_NODE_SCRIPTS } from "./storage-nodes.ts";
 import { TRANSACTION_SCRIPTS } from "./transactions.ts";
@@ -47,6 +48,7 @@ export const SCRIPTS: Scripts = {
   ...TRANSACTION_SCRIPTS,
   ...RECOVERY_SCRIPTS,
   ...WATCH_SCRIPTS,
+  ...SNAPSHOT_SCRIPTS,
   ...PUBSUB_SCRIPTS,
   ...APPLICATION_SCRIPTS,
   ...COLLECTION_SCRIPTS,

@@ -45,6 +45,7 @@ export const CORE: Table = {
   "storage-node/core/voter.ts": [
     ["N1-votes", "watermark[0] !== log[0]", "false"],
     ["N11-votes", "log[1] < watermark[1]", "false"],
+    ["W12-fence", "line.onlyCopy === true", "false"],
   ],
   "shared/model/cluster-state.ts": [["N1-promises", 'incarnation ?? ""', '""']],
   "storage-node/core/registers.ts": [
@@ -311,10 +312,17 @@ export const CORE: Table = {
     ["W4-older", "compare(known.writtenAs, lostUpTo) > 0", "true"],
   ],
   "coordinator/core/watch/siblings.ts": [["W11", "other.startsWith(stem)", "true"]],
+  "coordinator/core/watch/timelines.ts": [["W12-purged", "highest(inherited, state.purged ?? ZERO)", "inherited"]],
   "coordinator/core/watch/watches.ts": [
     ["W3-orphan", "writtenAs: <<write.version>>", "originOf(write)"],
     ["W3-now", "this.leader.hasRecovered", "true"],
     ["W7", "isOnLostTimeline(state, cursor)", "false"],
+    ["W12", "coversLostWrites(state, cursor)", "false"],
+    [
+      "W12-newest",
+      "<<parseCursor(withHistory(since, request))>>",
+      "parseCursor(withHistory(since, { ...request, newest: parseCursor(since)?.version[1] }))",
+    ],
     ["W9", "<<watcher.outlet.report(watcher)>>; // W9", "undefined"],
     ["W10", "watcher.missed = <<true>>", "false"],
   ],
