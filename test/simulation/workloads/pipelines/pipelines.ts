@@ -5,7 +5,7 @@ import type { KvClient } from "../../../../shared/client/client.ts";
 import { KvError } from "../../../../shared/errors.ts";
 import { compare, parsePair, type Version } from "../../../../shared/model/record.ts";
 import { checkDurable } from "../../checkers/durability.ts";
-import { needlesslyUnknown } from "../../checkers/unknown-outcomes.ts";
+import { UnknownOutcomes } from "../../checkers/unknown-outcomes.ts";
 import type { Application, ApplicationContext } from "../application.ts";
 import type { Answered } from "../client.ts";
 import { disorderIn } from "../clients.ts";
@@ -31,17 +31,18 @@ export class Pipelines implements Application {
   }
 
   begin(kv: KvClient, number: number, random: Random): () => Promise<void> {
+    const outcomes = new UnknownOutcomes(kv);
     return async () => {
       const key = pick(random, this.#context.sharedKeys) ?? "";
       const length = between(random, 2, LENGTH_MAX);
-      const answered = await Promise.all(Array.from({ length }, () => this.#send(kv, number, key, random)));
+      const answered = await Promise.all(Array.from({ length }, () => this.#send(kv, outcomes, number, key, random)));
       const ordered = answered.filter(({ isOrdered }) => isOrdered);
       const disorder = disorderIn(withVersionsRead(ordered));
       if (disorder !== undefined) this.violation ??= `${disorder}; sent by ${ordered.map(({ way }) => way).join(", ")}`;
     };
   }
 
-  async #send(kv: KvClient, client: number, key: string, random: Random): Promise<Sent> {
+  async #send(kv: KvClient, outcomes: UnknownOutcomes, client: number, key: string, random: Random): Promise<Sent> {
     const { clients, world } = this.#context;
     const drawn = clients.draw(random, key).message as KeyMessage;
     const message = drawn.op === "put" ? { ...drawn, value: JSON.stringify(drawn.value) } : drawn;
@@ -59,7 +60,7 @@ export class Pipelines implements Application {
     } catch (error) {
       // A refused request would be a mistake of this workload, and would test nothing.
       if (!(error instanceof KvError) || error.code === "BAD_REQUEST") throw error;
-      this.violation ??= needlesslyUnknown(error, calledAt, clients.history.operations());
+      this.violation ??= outcomes.violationIn(error, calledAt, clients.history.operations());
       recorded.failed(error);
       return { ...call, message, version: undefined };
     }
