@@ -192,6 +192,8 @@ export const RECORD_ENTRIES_MAX = 50;
 /** Records in a page of `list`. */
 export const LIST_LIMIT_DEFAULT = 20;
 export const LIST_LIMIT_MAX = 500;
+/** Groups of an index that one query selects with `anyOf`. */
+export const LIST_GROUPS_MAX = 1_000;
 /** What `check` and `repair` return. */
 export const COLLECTION_PROBLEMS_MAX = 1_000;
 

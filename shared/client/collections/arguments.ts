@@ -1,18 +1,20 @@
 // Validates the arguments of a collection's methods. Each function throws a KvError BAD_REQUEST.
 import { badRequest, KvError } from "../../errors.ts";
 import { type Fields, isObject } from "../../json.ts";
-import { COLLECTION_NAME_BYTES_MAX, LIST_LIMIT_MAX } from "../../limits.ts";
+import { COLLECTION_NAME_BYTES_MAX, LIST_GROUPS_MAX, LIST_LIMIT_MAX } from "../../limits.ts";
 import { quotedKey } from "../../text.ts";
 import { encodeText } from "../key-parts.ts";
 import { checkOptions, checkText, type CommitOptions, kindOf, NO_OPTIONS } from "../options.ts";
 import { warnWithCode } from "../warnings.ts";
 import type { DeclaredIndex } from "./format.ts";
+import { isAnyOf } from "./lists/any-of.ts";
 import type { ListOptions, RecordWriteOptions, UpkeepOptions } from "./types.ts";
 
 const LIMITS = ["timeoutMs", "signal"];
 const RECORD = ["tx", ...LIMITS];
 const WRITE = ["ttlMs", "expiresAt", ...RECORD];
-const RANGE = ["from", "to", ...LIMITS];
+const RANGE = ["from", "to", "startsWith", ...LIMITS];
+const LOOP = ["after", "offset", "reverse", "filter", ...RANGE];
 const UPKEEP = ["onProgress", ...LIMITS];
 
 const OPTIONS = {
@@ -23,9 +25,10 @@ const OPTIONS = {
   put: WRITE,
   update: ["ignoreUndefined", ...WRITE],
   delete: RECORD,
-  list: ["limit", "after", "reverse", ...RANGE],
-  iterate: ["after", "reverse", ...RANGE],
+  list: ["limit", ...LOOP],
+  iterate: LOOP,
   count: RANGE,
+  "count without an index": LIMITS,
   all: LIMITS,
   clear: UPKEEP,
   prepare: UPKEEP,
@@ -40,12 +43,15 @@ const TYPES = {
   reverse: "boolean",
   ignoreUndefined: "boolean",
   limit: "number",
+  offset: "number",
+  startsWith: "string",
+  filter: "function",
   onProgress: "function",
 } as const;
 
 export function checkCall(
   method: keyof typeof OPTIONS,
-  options: RecordWriteOptions & ListOptions & UpkeepOptions,
+  options: RecordWriteOptions & ListOptions<unknown, never> & UpkeepOptions,
 ): void {
   if (options === NO_OPTIONS) return;
   const given: Fields = {
@@ -55,10 +61,15 @@ export function checkCall(
   for (const [name, type] of Object.entries(TYPES))
     if (given[name] !== undefined && typeof given[name] !== type)
       throw badRequest(`${name} must be a ${type} or undefined, not ${kindOf(given[name])}`);
-  const { limit = 1, tx, timeoutMs, signal, ttlMs, expiresAt } = options;
+  const { limit = 1, offset, startsWith, tx, timeoutMs, signal, ttlMs, expiresAt } = options;
   checkOptions("expire", { timeoutMs, ttlMs, expiresAt });
   if (!Number.isInteger(limit) || limit < 1 || limit > LIST_LIMIT_MAX)
     throw badRequest(`limit must be a whole number from 1 to ${LIST_LIMIT_MAX}, not ${limit}: use iterate for more`);
+  if (offset !== undefined && !(Number.isSafeInteger(offset) && offset >= 0))
+    throw badRequest(`offset must be a whole number from 0 on, not ${offset}`);
+  if (offset !== undefined && typeof options.after === "string")
+    throw badRequest("use either offset or after, not both");
+  if (startsWith !== undefined) checkText(startsWith, "startsWith");
   if (signal !== undefined && !(isObject(signal) && "aborted" in signal))
     throw badRequest("signal must be an AbortSignal: pass controller.signal");
   if (tx !== undefined && (timeoutMs ?? signal) !== undefined)
@@ -123,16 +134,39 @@ export function scalarOf(what: string, given: unknown): unknown {
   const value: unknown =
     isObject(given) && "toJSON" in given && typeof given.toJSON === "function" ? given.toJSON() : given;
   if (typeof value === "string" || typeof value === "boolean" || Number.isFinite(value)) return value;
+  if (isAnyOf(given)) throw badRequest(`${what} must be one value: anyOf is for the by fields of a sorted index`);
   throw badRequest(`${what} must be one value: text, a finite number, a boolean or a valid Date`);
 }
 
-/** The values that select a group of an index, as JSON stores them. */
-export function whereOf({ name, by }: DeclaredIndex, where: unknown): Fields {
+/**
+ * The values of each group that a query selects, as JSON stores them. A unique index has one.
+ * @throws KvError also TOO_LARGE
+ */
+export function whereOf({ name, by, unique }: DeclaredIndex, where: unknown): Fields[] {
   const names = by.map(({ field }) => field);
   const given = fieldsOf(`the values for the index ${name}`, where, names);
   // `undefined` is more often a mistake than a wish for the records without a value.
   const missing = names.find((field) => given[field] === undefined);
   if (missing !== undefined)
     throw badRequest(`the index ${name} needs a value for ${missing}: pass null for the records that have none`);
-  return Object.fromEntries(names.map((field) => [field, scalarOf(field, given[field])]));
+  let groups: Fields[] = [{}];
+  for (const field of names) {
+    const value = given[field];
+    const choices = !unique && isAnyOf(value) ? value.values : [value];
+    if (groups.length * choices.length > LIST_GROUPS_MAX)
+      throw new KvError("TOO_LARGE", `anyOf selects at most ${LIST_GROUPS_MAX} groups in all: use a filter for more`);
+    const longer: Fields[] = [];
+    for (const scalar of choices.map((choice) => scalarOf(field, choice)))
+      for (const group of groups) longer.push({ ...group, [field]: scalar });
+    groups = longer;
+  }
+  return groups;
+}
+
+export function declaredIndex(indexes: readonly DeclaredIndex[], name: string, unique: boolean): DeclaredIndex {
+  const declared = indexes.find((index) => index.name === name && index.unique === unique);
+  if (declared) return declared;
+  const names = indexes.filter((index) => index.unique === unique).map((index) => index.name);
+  const known = `${unique ? "unique" : "indexes"}: { ${names.join(", ")} }`;
+  throw badRequest(`${quotedKey(String(name as unknown))} is not declared in ${known}: use one of those, or add it`);
 }

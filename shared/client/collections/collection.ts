@@ -3,8 +3,8 @@
 //
 // This file has the methods, on untyped records. types.ts documents them, with their public types.
 import { badRequest, KvError } from "../../errors.ts";
-import type { Fields } from "../../json.ts";
-import { LIST_LIMIT_DEFAULT, SCAN_LIMIT_DEFAULT } from "../../limits.ts";
+import { type Fields, isObject } from "../../json.ts";
+import { SCAN_LIMIT_MAX } from "../../limits.ts";
 import { type CommitOptions, NO_OPTIONS } from "../options.ts";
 import { noticeWrite } from "../transactions/forgotten-tx.ts";
 import { checkCall, checkId, checkName, fieldsOf, limitsOf, recordOf } from "./arguments.ts";
@@ -13,15 +13,14 @@ import type { Client } from "./client.ts";
 import { declarationOf } from "./declaration.ts";
 import { parseKey, type RecordKey, recordKey, recordPrefix, scopeOf } from "./format.ts";
 import { newId } from "./ids.ts";
-import { Loop } from "./loops.ts";
+import { iterate, list, type PageOptions, reportInvalid, tryDecode } from "./lists/pages.ts";
 import { checkLosses, checkReplacement, warnOfDefaultId, type Write } from "./values/losses.ts";
 import { checkNames, computedPatch, givenPatch, warnOfErasure } from "./values/patches.ts";
-import { cursorAt, Queries } from "./queries.ts";
+import { Queries } from "./queries.ts";
 import { decode, encode, encodePatch } from "./record-codec.ts";
 import { Store, type StoredRecord } from "./store.ts";
 import type {
   CollectionProblem,
-  ListOptions,
   RangeOptions,
   RecordOptions,
   RecordPage,
@@ -30,7 +29,6 @@ import type {
 } from "./types.ts";
 import { clear, prepare, prune, rewrite } from "./upkeep.ts";
 import { type Expiry, textOf } from "./views.ts";
-import { locate } from "./walk.ts";
 import { duplicate, writeRecord } from "./write.ts";
 
 interface UpdateOptions extends RecordWriteOptions {
@@ -168,51 +166,32 @@ class TenantRecords {
     return { found: before !== undefined };
   }
 
-  async list(name: string, where: unknown, options: ListOptions = NO_OPTIONS): Promise<RecordPage<Fields>> {
-    checkCall("list", options);
-    const { limit = LIST_LIMIT_DEFAULT } = options;
-    const items: Fields[] = [];
-    let { after } = options;
-    // Further records take the places of those that went to onInvalid.
-    do {
-      const page = await this.#queries.list({ scope: this.#scope, name, where }, { ...options, after });
-      const listed = new Set(items.map(({ id }) => id));
-      const unread = page.items.filter(({ at }) => !listed.has(at.id));
-      after = page.next;
-      while (unread.length > 0 && items.length < limit) {
-        const taken = unread.splice(0, limit - items.length);
-        items.push(...(await this.#decodeValid(taken)));
-        after = unread.length > 0 ? cursorAt(page.index, taken.at(-1)?.sortKey ?? "") : page.next;
-      }
-    } while (after !== undefined && items.length < limit);
-    return { items, next: after };
+  list(name: string, where: unknown, options: PageOptions = NO_OPTIONS): Promise<RecordPage<Fields>> {
+    return list(this.#store, this.#queries, { scope: this.#scope, name, where }, options);
   }
 
-  async *iterate(
-    name: string,
-    where: unknown,
-    options: ListOptions = NO_OPTIONS,
-  ): AsyncGenerator<Fields, void, undefined> {
-    checkCall("iterate", options);
-    let { after } = options;
-    let loop: Loop | undefined;
-    try {
-      do {
-        const query = { scope: this.#scope, name, where };
-        const page = await this.#queries.list(query, { ...options, after, limit: SCAN_LIMIT_DEFAULT });
-        after = page.next;
-        if (after !== undefined) loop ??= new Loop(this.#store.internals, page.range, options.reverse);
-        const unmet = page.items.filter(({ at, sortKey }) => loop?.admit(at.id, sortKey) ?? true);
-        yield* await this.#decodeValid(unmet);
-      } while (after !== undefined);
-    } finally {
-      loop?.close();
-    }
+  iterate(name: string, where: unknown, options: PageOptions = NO_OPTIONS): AsyncGenerator<Fields, void, undefined> {
+    return iterate(this.#store, this.#queries, { scope: this.#scope, name, where }, options);
   }
 
-  async count(name: string, where: unknown, options: RangeOptions = NO_OPTIONS): Promise<number> {
+  async count(name?: string | CommitOptions, where?: unknown, options: RangeOptions = NO_OPTIONS): Promise<number> {
+    if (where === undefined && (name === undefined || isObject(name))) return await this.#countAll(name);
     checkCall("count", options);
-    return await this.#queries.count({ scope: this.#scope, name, where }, options);
+    return await this.#queries.count({ scope: this.#scope, name: name as string, where }, options);
+  }
+
+  async #countAll(options: CommitOptions = NO_OPTIONS): Promise<number> {
+    checkCall("count without an index", options);
+    const { client, root } = this.#store;
+    const scan = { prefix: recordPrefix(this.#scope), pageKeys: SCAN_LIMIT_MAX, ...limitsOf(options) };
+    let count = 0;
+    let cursor: string | undefined;
+    do {
+      const page = await client.scanPage({ ...scan, cursor });
+      count += page.keys.filter((key) => parseKey(root, key)).length;
+      ({ cursor } = page);
+    } while (cursor !== undefined);
+    return count;
   }
 
   async *all(options: CommitOptions = NO_OPTIONS): AsyncGenerator<Fields, void, undefined> {
@@ -220,7 +199,11 @@ class TenantRecords {
     const { client, root } = this.#store;
     for await (const entry of client.scan({ prefix: recordPrefix(this.#scope), values: true, ...limitsOf(options) })) {
       const at = parseKey(root, entry.key);
-      if (at && "id" in at) for (const record of await this.#decodeValid([{ at, text: textOf(entry) }])) yield record;
+      if (!at || !("id" in at)) continue;
+      const stored = { at, text: textOf(entry) };
+      const { record, error } = tryDecode(this.#store, stored);
+      if (record) yield record;
+      else await reportInvalid(this.#store, stored, error);
     }
   }
 
@@ -252,20 +235,6 @@ class TenantRecords {
   #at(id: unknown): RecordKey {
     checkId(id);
     return recordKey(this.#scope, id);
-  }
-
-  /** Passes over the records that the schema refuses, if the collection has `onInvalid`. */
-  async #decodeValid(stored: readonly StoredRecord[]): Promise<Fields[]> {
-    const { onInvalid } = this.#store.declaration;
-    const records: Fields[] = [];
-    for (const one of stored)
-      try {
-        records.push(this.#decode(one));
-      } catch (error) {
-        if (!onInvalid || !(error instanceof KvError) || error.code !== "INVALID_VALUE") throw error;
-        await onInvalid(new KvError(error.code, error.message, { ...locate(this.#store, one.at), ...error.details }));
-      }
-    return records;
   }
 
   #decode({ at, text }: StoredRecord): Fields {

@@ -114,11 +114,15 @@ export function entriesOf(
 ): Map<string, StoredIndex> {
   const entries = new Map<string, StoredIndex>();
   for (const index of indexes) {
-    const values = index.sort.map((field) => encodeValue(valueOf(fields, field), field));
-    const sortKey = index.unique ? "" : values.join("") + encodeValue(id);
+    const sortKey = index.unique ? "" : sortKeyOf(id, fields, index);
     for (const group of groupsOf(scope, fields, index)) entries.set(group + sortKey, index);
   }
   return entries;
+}
+
+/** The place of a record within each of its groups. */
+export function sortKeyOf(id: string, fields: Fields, { sort }: StoredIndex): string {
+  return sort.reduce((key, field) => key + encodeValue(valueOf(fields, field), field), "") + encodeValue(id);
 }
 
 /** The keys in a unique index, or the partitions of a sorted one. An array gives one per element. */
@@ -138,7 +142,7 @@ export function groupsOf(scope: string, fields: Fields, index: StoredIndex): str
   return index.unique ? groups : groups.map((group) => `${group}~`);
 }
 
-function valueOf(fields: Fields, field: IndexedField): unknown {
+export function valueOf(fields: Fields, field: IndexedField): unknown {
   return Object.hasOwn(fields, field.field) ? fields[field.field] : field.default;
 }
 

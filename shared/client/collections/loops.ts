@@ -5,20 +5,10 @@
 // record stays behind the loop. A loop that only reads remembers no record.
 import { compareKeys } from "../../model/record.ts";
 import type { ClientInternals } from "../connection/client-internals.ts";
+import { isWithin, prefixOf, type Range } from "./lists/ranges.ts";
 
 /** A record can move in two steps, such as out of its group and back. So many may be under way. */
 const DETOURS_MAX = 1_000;
-
-/** A part of a group. The bounds are sort keys, which follow the prefix. */
-export interface Range {
-  readonly prefix: string;
-  readonly from: string;
-  readonly to: string | undefined;
-}
-
-export function isWithin({ from, to }: Range, sortKey: string): boolean {
-  return compareKeys(sortKey, from) >= 0 && (to === undefined || compareKeys(sortKey, to) < 0);
-}
 
 type Entries = ReadonlyMap<string, unknown>;
 
@@ -81,8 +71,8 @@ export class Loop {
   }
 
   #placeOf(entries: Entries): "behind" | "ahead" | "outside" {
-    const { prefix } = this.#range;
-    const sortKey = [...entries.keys()].find((key) => key.startsWith(prefix))?.slice(prefix.length);
+    const entry = [...entries.keys()].find((key) => this.#range.prefixes.has(prefixOf(key)));
+    const sortKey = entry?.slice(prefixOf(entry).length);
     if (sortKey === undefined || !isWithin(this.#range, sortKey)) return "outside";
     return this.#direction * compareKeys(sortKey, this.#position) > 0 ? "ahead" : "behind";
   }

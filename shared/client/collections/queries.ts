@@ -3,27 +3,17 @@
 // Entries only point to records. A record is listed at the place that it has when it is read, so a
 // move within the page does not hide it. And a result only counts if the definition was the same
 // before and after its entries were read, because `prune` may have begun to delete them.
-import { badRequest, KvError } from "../../errors.ts";
+import { KvError } from "../../errors.ts";
 import { type Fields, fieldsIn } from "../../json.ts";
 import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../limits.ts";
-import { compareKeys, nextKey } from "../../model/record.ts";
-import { quotedKey } from "../../text.ts";
+import { compareKeys } from "../../model/record.ts";
 import type { CommitOptions } from "../options.ts";
-import type { ScanPage } from "../results.ts";
 import { warnWithCode } from "../warnings.ts";
-import { limitsOf, scalarOf, whereOf } from "./arguments.ts";
+import { declaredIndex, limitsOf, whereOf } from "./arguments.ts";
 import type { Seen } from "./definition.ts";
-import {
-  encodeValue,
-  entriesOf,
-  groupsOf,
-  isCut,
-  type RecordKey,
-  recordKey,
-  SORTED_TEXT_BYTES,
-  type StoredIndex,
-} from "./format.ts";
-import { isWithin, type Range } from "./loops.ts";
+import { groupsOf, type RecordKey, recordKey, sortKeyOf, type StoredIndex } from "./format.ts";
+import { type EntryPage, Merge } from "./lists/merge.ts";
+import { cursorAt, isWithin, parseCursor, partAfter, partUpTo, type Range, rangeOf } from "./lists/ranges.ts";
 import { RangeBounds } from "./range-bounds.ts";
 import { isMeant, otherSpellings, UnusualFields } from "./values/spellings.ts";
 import type { Store, StoredRecord } from "./store.ts";
@@ -33,22 +23,31 @@ import { firstEntries } from "./walk.ts";
 
 /** The records on which a spelling may be confirmed. The first may be stray, or invalid. */
 const WITNESSES_MAX = 8;
+/** Empty groups whose spellings are tried concurrently. Each can have dozens. */
+const RESPELT_GROUPS_MAX = 100;
+
+type Options = Omit<ListOptions, "filter">;
 
 export interface Query {
   readonly scope: string;
   readonly name: string;
   readonly where: unknown;
-  /** No other spelling is tried. */
-  readonly isRespelt?: true;
+  /** The values of each group as the index has them, in place of `where`. No others are tried. */
+  readonly spelt?: readonly Fields[];
 }
 
-/** A group of an index that was ready at one version of the definition. */
 interface Group {
   readonly index: StoredIndex;
   /** Empty for null in a unique index, which has no entry. */
   readonly prefix: string;
-  readonly version: string | undefined;
   readonly values: Fields;
+}
+
+/** The groups of a query, in an index that was ready at one version of the definition. */
+interface Selection {
+  readonly index: StoredIndex;
+  readonly version: string | undefined;
+  readonly groups: readonly Group[];
 }
 
 /** A group with another spelling of a query's values, and the ids in its first entries. */
@@ -57,7 +56,7 @@ interface Guess extends Group {
 }
 
 interface Confirmed {
-  readonly query: Query;
+  readonly values: Fields;
   readonly record: StoredRecord;
 }
 
@@ -85,14 +84,15 @@ export class Queries {
   }
 
   async find(view: View, query: Query, strayVersion?: string): Promise<StoredRecord | undefined> {
-    const group = await this.#group(view, query, true);
+    const selection = await this.#select(view, query, true);
+    const [group] = selection.groups as [Group];
     const { index, prefix: key } = group;
     if (key === "") warnOfNull(index);
     const entry = key !== "" && this.#store.fits(key) ? await view.get(key) : undefined;
     // A second try follows a stray entry, which must not hide another spelling.
     const guesses = entry && strayVersion === undefined ? undefined : await this.#guessEntries(view, query, group);
     const [isCurrent, owner, confirmed] = await Promise.all([
-      this.#isCurrent(view, group),
+      this.#isCurrent(view, selection),
       entry && this.#store.ownerOf(view, index, key, recordKey(query.scope, entry.text)),
       guesses && this.#confirm(view, query, group, guesses),
     ]);
@@ -117,7 +117,7 @@ export class Queries {
 
   /** Reads all other spellings concurrently, and returns those that have entries. */
   async #guess(query: Query, group: Group, idsIn: (prefix: string) => Promise<string[]>): Promise<Guess[]> {
-    if (query.isRespelt) return [];
+    if (query.spelt) return [];
     const tried = new Set([group.prefix]);
     const reads = otherSpellings(group.index.by, group.values).map(async (values) => {
       const [prefix = ""] = groupsOf(query.scope, values, group.index);
@@ -139,12 +139,12 @@ export class Queries {
   ): Promise<Confirmed | undefined> {
     const { index, values } = group;
     const reads = guesses.map(async ({ prefix, ids, values: spelt }) => {
-      const respelt = { ...query, where: spelt, isRespelt: true } as const;
+      const respelt = { ...query, spelt: [spelt] };
       const named = ids.map((id) => recordKey(query.scope, id));
       let records: readonly (StoredRecord | undefined)[] = await this.#within(
         view,
         index,
-        { prefix, from: "", to: undefined },
+        { prefixes: new Set([prefix]), from: "", to: undefined },
         named,
       );
       // The entries were stray, or their records have just moved.
@@ -153,85 +153,112 @@ export class Queries {
       const record = records.find(
         (one) => one && isMeant(this.#store.declaration.schema, index.by, one.text, values, spelt),
       );
-      return record && { query: respelt, record };
+      return record && { values: spelt, record };
     });
     const confirmed = (await Promise.all(reads)).find(Boolean);
     if (!confirmed) this.unusualFields.explainMiss(index.by, values);
     return confirmed;
   }
 
-  async list(query: Query, options: ListOptions): Promise<Page> {
-    const { client } = this.#store;
-    const { limit = LIST_LIMIT_DEFAULT, reverse } = options;
-    const view = new PlainView(client, options);
-    const group = await this.#group(view, query, false, options.after ?? undefined);
-    const range = await this.#range(query, group, options);
-    const scan = { ...range, ...limitsOf(options), reverse, values: true };
+  /**
+   * Ends the reads of some entries: confirms the definition, and tries other spellings for the
+   * groups that were empty.
+   * @returns the query to run instead, unless those entries count
+   */
+  async #revised(
+    view: View,
+    query: Query,
+    selection: Selection,
+    emptyPrefixes: readonly string[],
+    limits: CommitOptions,
+  ): Promise<Query | undefined> {
+    if (emptyPrefixes.length === 0) return (await this.#isCurrent(view, selection)) ? undefined : query;
+    const empty = new Set(emptyPrefixes);
+    const missed = selection.groups.filter(({ prefix }) => empty.has(prefix));
+    const respelt = new Map<Group, Fields>();
+    while (missed.length > 0) {
+      const groups = missed.splice(0, RESPELT_GROUPS_MAX);
+      const guesses = await Promise.all(groups.map((group) => this.#guessGroups(query, group, limits)));
+      const confirm = async (group: Group, place: number): Promise<void> => {
+        const confirmed = await this.#confirm(view, query, group, guesses[place] ?? [], limits);
+        if (confirmed) respelt.set(group, confirmed.values);
+      };
+      const [isCurrent] = await Promise.all([this.#isCurrent(view, selection), ...groups.map(confirm)]);
+      if (!isCurrent) return query;
+    }
+    if (respelt.size === 0) return undefined;
+    return { ...query, spelt: selection.groups.map((group) => respelt.get(group) ?? group.values) };
+  }
+
+  async list(query: Query, options: Options): Promise<Page> {
+    const { limit = LIST_LIMIT_DEFAULT, offset = 0, reverse } = options;
+    const view = new PlainView(this.#store.client, options);
+    const selection = await this.#select(view, query, false, options.after ?? undefined);
+    const { index } = selection;
+    let range = await this.#range(query, selection, options);
+    const merge = new Merge(this.#store, range, options);
+    const skipped = offset > 0 ? (await merge.skip(offset)).last : undefined;
+    if (skipped) range = partAfter(range, skipped.sortKey, reverse);
     // By id, because a record that moves can be met twice. One more shows that a next page exists.
     const found = new Map<string, Listed>();
-    let pageKeys = limit + 1;
-    let cursor: string | undefined;
-    do {
-      const page = await client.scanPage({ ...scan, pageKeys, cursor });
-      const named = page.entries.map((entry) => recordKey(query.scope, textOf(entry)));
-      const isMiss = found.size + named.length === 0 && page.cursor === undefined;
-      const guesses = isMiss ? await this.#guessGroups(query, group, options) : undefined;
-      const [isCurrent, records, confirmed] = await Promise.all([
-        this.#isCurrent(view, group),
-        this.#within(view, group.index, scannedPart(range, page, reverse), named),
-        guesses && this.#confirm(view, query, group, guesses, options),
+    // The reads grow, to get past many stray entries.
+    for (let size = limit + 1; found.size <= limit; size = Math.min(2 * size, LIST_LIMIT_MAX)) {
+      const page = await merge.take(size);
+      const named = page.entries.map(({ id }) => recordKey(query.scope, id));
+      const [revised, records] = await Promise.all([
+        this.#revised(view, query, selection, merge.emptyPrefixes, options),
+        this.#within(view, index, scannedPart(range, page, reverse), named),
       ]);
-      if (!isCurrent || confirmed) return await this.list(confirmed?.query ?? query, options);
+      if (revised) return await this.list(revised, options);
       for (const record of records) found.set(record.at.id, record);
-      ({ cursor } = page);
-      pageKeys = Math.min(2 * pageKeys, LIST_LIMIT_MAX); // to get past many stray entries
-    } while (cursor !== undefined && found.size <= limit);
+      if (page.isLast) break;
+    }
     const sorted = [...found.values()].sort((one, other) => compareKeys(one.sortKey, other.sortKey));
     const items = (reverse ? sorted.reverse() : sorted).slice(0, limit);
     const last = found.size > limit ? items.at(-1) : undefined;
-    return { items, next: last && cursorAt(group.index, last.sortKey), index: group.index, range };
+    return { items, next: last && cursorAt(index, last.sortKey), index, range };
   }
 
   /** Reads records, and returns those whose place is now in the range. */
   async #within(view: View, index: StoredIndex, range: Range, named: readonly RecordKey[]): Promise<Listed[]> {
-    const { prefix } = range;
     const values = await this.#store.readRecords(view, named);
-    return named.flatMap((at, place) => {
+    const listed = named.map((at, place) => {
       const text = values[place]?.text;
-      if (text === undefined) return [];
-      const entry = [...entriesOf(at, fieldsIn(text), [index]).keys()].find((key) => key.startsWith(prefix));
-      if (entry === undefined) return [];
-      const sortKey = entry.slice(prefix.length);
-      return isWithin(range, sortKey) ? [{ at, text, sortKey }] : [];
+      if (text === undefined) return undefined;
+      const fields = fieldsIn(text);
+      if (!groupsOf(at.scope, fields, index).some((prefix) => range.prefixes.has(prefix))) return undefined;
+      const sortKey = sortKeyOf(at.id, fields, index);
+      return isWithin(range, sortKey) ? { at, text, sortKey } : undefined;
     });
+    return listed.filter((record) => record !== undefined);
   }
 
   async count(query: Query, options: RangeOptions): Promise<number> {
-    const { client } = this.#store;
-    const view = new PlainView(client, options);
-    const group = await this.#group(view, query, false);
-    const range = await this.#range(query, group, options);
-    const { count } = await client.count({ ...range, ...limitsOf(options) });
-    const guesses = count === 0 ? await this.#guessGroups(query, group, options) : undefined;
-    const [isCurrent, confirmed] = await Promise.all([
-      this.#isCurrent(view, group),
-      guesses && this.#confirm(view, query, group, guesses, options),
-    ]);
-    return isCurrent && !confirmed ? count : await this.count(confirmed?.query ?? query, options);
+    const view = new PlainView(this.#store.client, options);
+    const selection = await this.#select(view, query, false);
+    const { count, emptyPrefixes } = await this.#countEntries(await this.#range(query, selection, options), options);
+    const revised = await this.#revised(view, query, selection, emptyPrefixes, options);
+    return revised ? await this.count(revised, options) : count;
+  }
+
+  async #countEntries(range: Range, limits: CommitOptions): Promise<{ count: number; emptyPrefixes: string[] }> {
+    const { prefixes, from, to } = range;
+    if (prefixes.size === 1) {
+      const [prefix = ""] = prefixes;
+      const { count } = await this.#store.client.count({ prefix, from, to, ...limitsOf(limits) });
+      return { count, emptyPrefixes: count === 0 ? [prefix] : [] };
+    }
+    // A sum would count a record twice whose array is in two of the groups.
+    const merge = new Merge(this.#store, range, limits);
+    const { count } = await merge.skip(Infinity);
+    return { count, emptyPrefixes: merge.emptyPrefixes };
   }
 
   /** @throws KvError BAD_REQUEST, NOT_READY, CURSOR_EXPIRED, TOO_LARGE */
-  async #group(view: View, { scope, name, where }: Query, unique: boolean, after?: string): Promise<Group> {
+  async #select(view: View, { scope, name, where, spelt }: Query, unique: boolean, after?: string): Promise<Selection> {
     const { declaration, definition } = this.#store;
-    const ofKind = declaration.indexes.filter((index) => index.unique === unique);
-    const declared = ofKind.find((index) => index.name === name);
-    if (!declared) {
-      const known = `${unique ? "unique" : "indexes"}: { ${ofKind.map((index) => index.name).join(", ")} }`;
-      throw badRequest(
-        `${quotedKey(String(name as unknown))} is not declared in ${known}: use one of those, or add it`,
-      );
-    }
-    const values = whereOf(declared, where);
+    const declared = declaredIndex(declaration.indexes, name, unique);
+    const choices = spelt ?? whereOf(declared, where);
     const serves = (index?: StoredIndex): boolean =>
       index?.ready === true && (after === undefined || parseCursor(after).indexNumber === index.number);
     const last = view instanceof PlainView && serves(this.#last?.own.get(name)) ? this.#last : undefined;
@@ -239,18 +266,19 @@ export class Queries {
     const index = own.get(name);
     if (!index?.ready) throw definition.notBuilt(declared);
     if (!serves(index)) throw new KvError("CURSOR_EXPIRED", "after belongs to another index: begin at the first page");
-    const [prefix = ""] = groupsOf(scope, values, index);
-    if (unique || this.#store.fits(prefix)) return { index, version, prefix, values };
+    const groups = choices.map((values) => ({ index, values, prefix: groupsOf(scope, values, index)[0] ?? "" }));
+    if (unique || groups.every(({ prefix }) => this.#store.fits(prefix))) return { index, version, groups };
     throw new KvError("TOO_LARGE", `the values for the index ${name} need too long a key: shorten them`);
   }
 
-  async #range({ scope }: Query, group: Group, options: ListOptions): Promise<Range> {
-    const asGiven = rangeOf(group, options); // refuses an invalid bound before any read
-    const converted = await this.#bounds.converted({ ...group, scope }, options);
-    return converted === options ? asGiven : rangeOf(group, converted);
+  async #range({ scope }: Query, { index, groups }: Selection, options: Options): Promise<Range> {
+    const prefixes = new Set(groups.map(({ prefix }) => prefix));
+    const asGiven = rangeOf(index, prefixes, options); // refuses an invalid bound before any read
+    const converted = await this.#bounds.converted({ scope, index, prefixes }, options);
+    return converted === options ? asGiven : rangeOf(index, prefixes, converted);
   }
 
-  async #isCurrent(view: View, { version }: Group): Promise<boolean> {
+  async #isCurrent(view: View, { version }: Selection): Promise<boolean> {
     const seen = await this.#store.definition.read(view);
     if (view instanceof PlainView) this.#last = seen;
     return seen.version === version;
@@ -262,45 +290,8 @@ function warnOfNull({ name }: StoredIndex): void {
   warnWithCode("HOLDFAST_NULL_IN_UNIQUE", `${text}: make the field optional, and give it a default in the index`);
 }
 
-function rangeOf({ index, prefix }: Group, options: ListOptions): Range {
-  let to = boundOf(index, "to", options);
-  // As in SQL, null is within no bounds.
-  let from = boundOf(index, "from", options) ?? (to === undefined ? "" : encodeValue(false));
-  if (typeof options.after === "string") {
-    // A cursor only narrows the range, so a forged one cannot leave it.
-    const { sortKey } = parseCursor(options.after);
-    if (options.reverse) to = lower(sortKey, to);
-    else if (compareKeys(sortKey, from) >= 0) from = nextKey(sortKey);
-  }
-  return { prefix, from: lower(from, to), to };
-}
-
 /** The range up to the end of a page. A record that has moved beyond it belongs to a later one. */
-function scannedPart(range: Range, { keys, cursor }: ScanPage, reverse = false): Range {
-  const last = keys.at(-1)?.slice(range.prefix.length);
-  if (cursor === undefined || last === undefined) return range;
-  return reverse ? { ...range, from: last } : { ...range, to: nextKey(last) };
-}
-
-function lower(one: string, other: string | undefined): string {
-  return other !== undefined && compareKeys(other, one) < 0 ? other : one;
-}
-
-function boundOf({ sort }: StoredIndex, name: "from" | "to", { [name]: value }: RangeOptions): string | undefined {
-  if (value === undefined) return undefined;
-  if (value === null) throw badRequest(`${name} cannot be null: leave it out for no bound`);
-  const bound = encodeValue(scalarOf(name, value), sort[0]);
-  if (!isCut(bound)) return bound;
-  throw new KvError("TOO_LARGE", `an index sorts text by its first ${SORTED_TEXT_BYTES} bytes: shorten ${name}`);
-}
-
-export function cursorAt({ number }: StoredIndex, sortKey: string): string {
-  return `${number}.${Buffer.from(sortKey).toString("base64url")}`;
-}
-
-function parseCursor(cursor: string): { readonly indexNumber: number; readonly sortKey: string } {
-  const [, number, encoded = ""] = /^(\d+)\.([\w-]+)$/.exec(cursor) ?? [];
-  const sortKey = Buffer.from(encoded, "base64url").toString();
-  if (!sortKey.endsWith("#")) throw badRequest("after must be the next of a page, or undefined for the first page");
-  return { indexNumber: Number(number), sortKey };
+function scannedPart(range: Range, { entries, isLast }: EntryPage, reverse = false): Range {
+  const last = entries.at(-1);
+  return isLast || !last ? range : partUpTo(range, last.sortKey, reverse);
 }

@@ -1,5 +1,5 @@
-// Converts `from` and `to` to the type of the sorted field. An index orders types before values, so
-// a bound of another type would select all records or none.
+// Converts a query's bounds to the type of the sorted field. An index orders types before values,
+// so a bound of another type would select all records or none.
 //
 // A schema does not reveal its types. But if the first and the last value of a group have one type,
 // so have all between them. A group of mixed types takes any bound as it is.
@@ -11,6 +11,7 @@ import { warnWithCode } from "../warnings.ts";
 import { limitsOf, scalarOf } from "./arguments.ts";
 import { SIGNED_YEAR, STORED_DATE, storedDateOf, WITH_OFFSET } from "./values/dates.ts";
 import { encodeValue, recordKey, type StoredIndex } from "./format.ts";
+import { prefixOf } from "./lists/ranges.ts";
 import { warnOfDateOrder } from "./values/losses.ts";
 import { booleanIn, converts, numberIn } from "./values/spellings.ts";
 import type { Store } from "./store.ts";
@@ -21,12 +22,16 @@ import { firstEntries } from "./walk.ts";
 /** `dated text` begins with a date in another form than a Date's. */
 type Kind = "booleans" | "numbers" | "dates" | "dated text" | "lower-case text" | "upper-case text" | "text";
 
+type Side = (typeof SIDES)[number];
+
+/** The groups of one query count as one. */
 interface Group {
   readonly scope: string;
   readonly index: StoredIndex;
-  readonly prefix: string;
+  readonly prefixes: ReadonlySet<string>;
 }
 
+const SIDES = ["from", "to", "startsWith"] as const;
 /** The start of a stored date, such as a month. A high character may end a search by prefix. */
 const DATE_PREFIX = /^(?!$)(\d{0,4}|\d{4}-\d{0,2}|\d{4}-\d\d-\d{0,2}(T[\d:.]*)?)[z-\u{10ffff}]?$/u;
 const WITH_ZONE = /\d\d:\d\d(:[\d.]+)? ?(Z|GMT|UTC|(GMT)?[+-]\d\d:?\d\d( \(.+\))?)$/;
@@ -45,7 +50,7 @@ export class RangeBounds {
   /** @throws KvError BAD_REQUEST */
   async converted<Options extends RangeOptions>(group: Group, options: Options): Promise<Options> {
     const { name } = group.index;
-    const sides = (["from", "to"] as const).filter((side) => isLimiting(side, options[side]));
+    const sides = SIDES.filter((side) => isLimiting(side, options[side]));
     if (sides.length === 0) return options;
     let kind: Kind | "empty" | "mixed" | undefined = this.#kinds.get(name);
     const suits = (seen: Kind): boolean =>
@@ -58,26 +63,28 @@ export class RangeBounds {
     const bounds: Record<string, unknown> = {};
     for (const side of sides) {
       bounds[side] = boundFor(kind, side, options[side]);
+      if (bounds[side] === undefined && side === "startsWith")
+        throw badRequest(`the index ${name} sorts ${kind}, and startsWith is for text: use from and to`);
       if (bounds[side] === undefined)
         throw badRequest(`the index ${name} sorts ${kind}, and ${side} is of another type or form: convert it`);
       warnIfAmbiguous(name, kind, options[side]);
     }
     // A search by prefix, as from "ann@" to "annA". The case of that last letter means nothing.
     const changesCase = kind === "lower-case text" || kind === "upper-case text";
-    if (changesCase && sides.length === 2 && options.to === afterPrefix(options.from as string))
+    if (changesCase && "from" in bounds && options.to === afterPrefix(options.from as string))
       bounds["to"] = afterPrefix(bounds["from"] as string);
     return { ...options, ...bounds };
   }
 
   async #read(group: Group, options: RangeOptions): Promise<Kind | "empty" | "mixed"> {
-    const { index, prefix } = group;
-    const scan = { prefix, from: encodeValue(false), ...limitsOf(options) };
-    const pages = await Promise.all(
-      [false, true].map((reverse) => firstEntries(this.#store.client, { ...scan, reverse }, 1)),
+    const { index, prefixes } = group;
+    const scan = { from: encodeValue(false), ...limitsOf(options) };
+    const reads = [...prefixes].flatMap((prefix) =>
+      [false, true].map((reverse) => firstEntries(this.#store.client, { ...scan, prefix, reverse }, 1)),
     );
-    const ends = pages.flat();
+    const ends = (await Promise.all(reads)).flat();
     if (ends.length === 0) return "empty";
-    const values = ends.map(({ key }) => key.slice(prefix.length, key.indexOf("#", prefix.length)));
+    const values = ends.map(({ key }) => key.slice(prefixOf(key).length, key.indexOf("#", prefixOf(key).length)));
     if (values.every((value) => value === "0" || value === "1")) return "booleans";
     if (values.every((value) => value.charAt(0) > "=")) return "numbers";
     if (!values.every((value) => value.startsWith("="))) return "mixed";
@@ -92,7 +99,7 @@ export class RangeBounds {
     const [field] = index.sort;
     if (!field || field.ignoreCase) return "text";
     const { client, declaration } = this.#store;
-    const named = ends.map((entry) => recordKey(scope, textOf(entry)));
+    const named = ends.slice(0, 2).map((entry) => recordKey(scope, textOf(entry)));
     for (const record of await this.#store.readRecords(new PlainView(client, options), named)) {
       const held = record && fieldsIn(record.text)[field.field];
       if (!record || typeof held !== "string") continue;
@@ -112,13 +119,14 @@ function afterPrefix(prefix: string): string {
 }
 
 /** False and empty text come before every date and number, so as `from` they only exclude null. */
-function isLimiting(side: "from" | "to", bound: unknown): boolean {
+function isLimiting(side: Side, bound: unknown): boolean {
   return bound !== undefined && !(side === "from" && (bound === false || bound === ""));
 }
 
 /** @returns the bound as JSON, or undefined if it has no clear meaning among such values */
-function boundFor(kind: Kind, side: string, given: unknown): unknown {
+function boundFor(kind: Kind, side: Side, given: unknown): unknown {
   const value = scalarOf(side, given);
+  if (side === "startsWith" && !kind.endsWith("text")) return kind === "dates" ? value : undefined;
   if (kind === "booleans") return booleanIn(value);
   if (kind === "numbers") return numberIn(String(value));
   if (kind === "dates") return dateBound(value);

@@ -82,6 +82,15 @@ export type IndexWhere<Output, Index> = Index extends { readonly by: readonly (i
     }
   : Record<string, never>;
 
+/** The result of `anyOf`. */
+export interface AnyOf<Value> {
+  readonly [Symbol.toStringTag]: "AnyOf";
+  readonly values: readonly Value[];
+}
+
+/** An `IndexWhere` in which each field also takes `anyOf`. */
+export type ListWhere<Where> = { [Name in keyof Where]: Where[Name] | AnyOf<Where[Name]> };
+
 /** A value of the first `sort` field, or of the id if there is none. */
 export type IndexBound<Output, Index> = Index extends { readonly sort: readonly [infer First, ...unknown[]] }
   ? NonNullable<RecordField<Output, First extends { readonly field: infer Name } ? Name : First>>
@@ -127,13 +136,19 @@ export interface RangeOptions<Bound = unknown> extends CommitOptions {
   readonly from?: Bound | undefined;
   /** Exclusive upper bound for the same field. */
   readonly to?: Bound | undefined;
+  /** The same field is text that begins with this. It heeds the index's `ignoreCase`. */
+  readonly startsWith?: (Bound extends number | boolean | Date ? never : string) | undefined;
 }
 
-export interface ListOptions<Bound = unknown> extends RangeOptions<Bound> {
+export interface ListOptions<Bound = unknown, Output = unknown> extends RangeOptions<Bound> {
   /** Descending order. `from` stays the lower bound. */
   readonly reverse?: boolean | undefined;
   /** Records in a page, at most 500. Default: 20. */
   readonly limit?: number | undefined;
+  /** Records to skip, for numbered pages. The cost grows with it. Not together with `after`. */
+  readonly offset?: number | undefined;
+  /** Keeps only some records. It runs in this process, and `list` reads until its page is full. */
+  readonly filter?: ((record: Output) => boolean | null | undefined) | undefined;
   /**
    * The `next` of the previous page. For a loop, declare `let after: string | undefined;` without a
    * value, or the compiler finds the type of the page circular.
@@ -168,6 +183,8 @@ export interface CollectionProblem {
   readonly id?: string;
   /** The name of the index, if the record lacks an entry or has a duplicate. */
   readonly index?: string;
+  /** The key cannot be read from the disk. */
+  readonly damaged?: true;
 }
 
 /**
@@ -234,27 +251,29 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
   delete(id: Output["id"], options?: RecordOptions): Promise<{ readonly found: boolean }>;
 
   /**
-   * Returns a page of one group of a sorted index. Pages are no snapshot: a record that moves
+   * Returns a page of some groups of a sorted index. Pages are no snapshot: a record that moves
    * during the paging can be missed, or appear on two pages. Every other one appears once.
    * @throws KvError CURSOR_EXPIRED if `after` is from another index, or from before it was changed
    */
   list<Name extends keyof Indexes & string>(
     index: Name,
-    where: IndexWhere<Output, Indexes[Name]>,
-    options?: ListOptions<IndexBound<Output, Indexes[Name]>>,
+    where: ListWhere<IndexWhere<Output, Indexes[Name]>>,
+    options?: ListOptions<IndexBound<Output, Indexes[Name]>, Output>,
   ): Promise<RecordPage<Output>>;
 
   /** Yields the records of all pages of `list`. One that this client moves ahead is not repeated. */
   iterate<Name extends keyof Indexes & string>(
     index: Name,
-    where: IndexWhere<Output, Indexes[Name]>,
-    options?: Omit<ListOptions<IndexBound<Output, Indexes[Name]>>, "limit">,
+    where: ListWhere<IndexWhere<Output, Indexes[Name]>>,
+    options?: Omit<ListOptions<IndexBound<Output, Indexes[Name]>, Output>, "limit">,
   ): AsyncGenerator<Output, void, undefined>;
 
-  /** Counts the entries in one group of a sorted index, without reading their records. */
+  /** Counts the records of this tenant. It searches all slots: an index without `by` is faster. */
+  count(options?: CommitOptions): Promise<number>;
+  /** Counts the entries in some groups of a sorted index, without reading their records. */
   count<Name extends keyof Indexes & string>(
     index: Name,
-    where: IndexWhere<Output, Indexes[Name]>,
+    where: ListWhere<IndexWhere<Output, Indexes[Name]>>,
     options?: RangeOptions<IndexBound<Output, Indexes[Name]>>,
   ): Promise<number>;
 

@@ -22,7 +22,7 @@ export const COLLECTIONS: Table = {
   "shared/client/collections/views.ts": [["I2-turns", "this.#lastCall.then(run, run)", "run()"]],
   "shared/client/collections/store.ts": [["I4-owner", "entriesOf(at, fieldsIn(text), [index]).has(key)", "true"]],
   "shared/client/collections/queries.ts": [
-    ["I4", "key.startsWith(prefix)", "true"],
+    ["I4", "range.prefixes.has(prefix)", "true"],
     ["I4-scanned", "scannedPart(range, page, reverse)", "range"],
     ["I4-find", "entry.version === strayVersion", "true"],
     ["I5", "seen.version === version", "true"],

@@ -1,0 +1,25 @@
+// `anyOf`: several values for a `by` field of a query. Its result has a symbol, so no parsed
+// request can pass for one. The symbol is a built-in one, which all copies of the library share.
+import { types } from "node:util";
+import { badRequest } from "../../../errors.ts";
+import { isObject } from "../../../json.ts";
+import { kindOf } from "../../options.ts";
+import type { AnyOf } from "../types.ts";
+
+/**
+ * Selects several groups of a sorted index, like SQL's `IN`. They are listed in one order.
+ *
+ * ```ts
+ * const { items, next } = await articles.list("byAuthor", { author: anyOf(followed) });
+ * ```
+ * @param values Up to 1,000. An empty array selects nothing.
+ */
+export function anyOf<const Value>(values: readonly Value[] | ReadonlySet<Value>): AnyOf<Value> {
+  if (!Array.isArray(values) && !types.isSet(values))
+    throw badRequest(`anyOf needs an array or a Set of values, not ${kindOf(values)}`);
+  return { [Symbol.toStringTag]: "AnyOf", values: [...new Set<Value>(values)] };
+}
+
+export function isAnyOf(value: unknown): value is AnyOf<unknown> {
+  return isObject(value) && Symbol.toStringTag in value && value[Symbol.toStringTag] === "AnyOf";
+}

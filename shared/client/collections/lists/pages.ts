@@ -1,0 +1,123 @@
+// `list` and `iterate`: decodes the stored records of a query, and passes over those that `filter`
+// or the schema refuses. It holds one page of stored records at a time.
+import { badRequest, KvError } from "../../../errors.ts";
+import { type Fields, isObject } from "../../../json.ts";
+import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, SCAN_LIMIT_DEFAULT } from "../../../limits.ts";
+import { monotonicMs } from "../../../process/clock.ts";
+import { checkCall } from "../arguments.ts";
+import { Loop } from "../loops.ts";
+import type { Page, Queries, Query } from "../queries.ts";
+import { decode } from "../record-codec.ts";
+import type { Store, StoredRecord } from "../store.ts";
+import type { ListOptions, RecordPage } from "../types.ts";
+import { locate } from "../walk.ts";
+import { cursorAt } from "./ranges.ts";
+
+/** A search doubles its reads until their records have this much JSON. */
+const SEARCHED_CHARS_MAX = 1024 * 1024;
+
+export type PageOptions = ListOptions<unknown, Fields>;
+
+export async function list(
+  store: Store,
+  queries: Queries,
+  query: Query,
+  options: PageOptions,
+): Promise<RecordPage<Fields>> {
+  checkCall("list", options);
+  const { limit = LIST_LIMIT_DEFAULT, filter, timeoutMs = store.internals.timeoutMs } = options;
+  const deadlineAtMs = filter ? monotonicMs() + timeoutMs : Infinity;
+  const isWanted = selectorOf(options);
+  // By id, because a record that moves can be in two reads.
+  const items = new Map<string, Fields>();
+  let next: string | undefined; // set when the page is full
+  let page = await queries.list(query, filter ? { ...options, offset: 0, limit: limit + 1 } : options);
+  for (;;) {
+    for (const stored of page.items) {
+      if (items.has(stored.at.id)) continue;
+      const { record, error } = tryDecode(store, stored);
+      if (record && !isWanted(record)) continue;
+      // This record begins the next page, which also reports it if it is invalid.
+      if (next !== undefined) return { items: [...items.values()], next };
+      if (record) items.set(stored.at.id, record);
+      else await reportInvalid(store, stored, error);
+      if (items.size === limit) next = cursorAt(page.index, stored.sortKey);
+    }
+    if (page.next === undefined) return { items: [...items.values()], next: undefined };
+    const isLate = monotonicMs() > deadlineAtMs;
+    if (next !== undefined && (!filter || isLate)) return { items: [...items.values()], next };
+    if (isLate) throw tooFewMatches(timeoutMs);
+    page = await queries.list(query, { ...options, offset: 0, after: page.next, limit: limitAfter(page) });
+  }
+}
+
+function limitAfter({ items }: Page): number {
+  const chars = items.reduce((sum, { text }) => sum + text.length, 0);
+  const fitting = Math.ceil((items.length * SEARCHED_CHARS_MAX) / chars);
+  return Math.min(2 * items.length, fitting, LIST_LIMIT_MAX);
+}
+
+function tooFewMatches(timeoutMs: number): KvError {
+  const advice = "narrow the range, index the filtered field, or use iterate";
+  return new KvError("TIMEOUT", `the filter did not fill a page within the timeoutMs of ${timeoutMs} ms: ${advice}`);
+}
+
+export async function* iterate(
+  store: Store,
+  queries: Queries,
+  query: Query,
+  options: PageOptions,
+): AsyncGenerator<Fields, void, undefined> {
+  checkCall("iterate", options);
+  const isWanted = selectorOf(options);
+  let { after } = options;
+  let offset = options.filter ? 0 : options.offset;
+  let loop: Loop | undefined;
+  try {
+    do {
+      const page = await queries.list(query, { ...options, after, offset, limit: SCAN_LIMIT_DEFAULT });
+      after = page.next;
+      offset = 0;
+      if (after !== undefined) loop ??= new Loop(store.internals, page.range, options.reverse);
+      const records: Fields[] = [];
+      for (const stored of page.items.filter(({ at, sortKey }) => loop?.admit(at.id, sortKey) ?? true)) {
+        const { record, error } = tryDecode(store, stored);
+        if (record) records.push(record);
+        else await reportInvalid(store, stored, error);
+      }
+      for (const record of records) if (isWanted(record)) yield record;
+    } while (after !== undefined);
+  } finally {
+    loop?.close();
+  }
+}
+
+/** With a filter, `offset` counts its matches. Without one, the query has skipped the entries. */
+function selectorOf({ filter, offset = 0 }: PageOptions): (record: Fields) => boolean {
+  if (!filter) return () => true;
+  let matches = 0;
+  return (record) => {
+    const verdict: unknown = filter(record);
+    if (!isObject(verdict) || !("then" in verdict)) return Boolean(verdict) && ++matches > offset;
+    Promise.resolve(verdict).catch(() => {}); // its rejection would otherwise end the process
+    throw badRequest("filter must be synchronous: to await something for each record, loop over iterate");
+  };
+}
+
+export function tryDecode(
+  { declaration }: Store,
+  { at, text }: StoredRecord,
+): { readonly record?: Fields; readonly error?: unknown } {
+  try {
+    return { record: decode(declaration.schema, at, text) };
+  } catch (error) {
+    return { error };
+  }
+}
+
+/** @throws the error, unless the schema has refused the record and there is an `onInvalid` */
+export async function reportInvalid(store: Store, { at }: StoredRecord, error: unknown): Promise<void> {
+  const { onInvalid } = store.declaration;
+  if (!onInvalid || !(error instanceof KvError) || error.code !== "INVALID_VALUE") throw error;
+  await onInvalid(new KvError(error.code, error.message, { ...locate(store, at), ...error.details }));
+}
