@@ -29,7 +29,9 @@ import type {
 } from "./types.ts";
 import { clear, prepare, prune, rewrite } from "./upkeep.ts";
 import { type Expiry, textOf } from "./views.ts";
-import { duplicate, writeRecord } from "./write.ts";
+import { duplicate, type Insertion, writeRecord } from "./write.ts";
+import { insertMany } from "./writes/insert-many.ts";
+import { type Patch, upsert } from "./writes/upsert.ts";
 
 interface UpdateOptions extends RecordWriteOptions {
   readonly ignoreUndefined?: boolean | undefined;
@@ -107,19 +109,32 @@ class TenantRecords {
   async insert(value: unknown, options: RecordWriteOptions = NO_OPTIONS): Promise<Fields> {
     checkCall("insert", options);
     if (!options.tx) noticeWrite(this.#store.internals.finder, "collection.insert");
+    const { at, record, change } = this.#insertion(value, options);
+    await writeRecord(this.#store, at, options, change);
+    return record;
+  }
+
+  async insertMany(records: unknown, options: UpkeepOptions = NO_OPTIONS): Promise<{ readonly inserted: number }> {
+    checkCall("insertMany", options);
+    noticeWrite(this.#store.internals.finder, "collection.insertMany");
+    return { inserted: await insertMany(this.#store, records, (value) => this.#insertion(value, options), options) };
+  }
+
+  #insertion(value: unknown, options: RecordWriteOptions): Insertion {
     const { id, ...fields } = recordOf("a record", value);
     const at = this.#at(id === undefined ? newId() : id);
     const { schema } = this.#store.declaration;
-    const { text, record } = encode(schema, at, { id: at.id, ...fields });
-    const write = { at, given: { id: at.id, ...fields }, after: { text, record } };
+    const given = { id: at.id, ...fields };
+    const { text, record } = encode(schema, at, given);
+    const write = { at, given, after: { text, record } };
     this.#examine(write);
     if (id === undefined) warnOfDefaultId(schema, text);
-    await writeRecord(this.#store, at, options, (before) => {
+    const change: Insertion["change"] = (before) => {
       if (before) throw duplicate(this.#store, "id");
       checkReplacement(this.#store.declaration, write);
       return { text, expiry: expiryOf(options) };
-    });
-    return record;
+    };
+    return { at, given, text, record, change };
   }
 
   async put(value: unknown, options: RecordWriteOptions = NO_OPTIONS): Promise<Fields> {
@@ -141,10 +156,25 @@ class TenantRecords {
     checkCall("update", options);
     if (!options.tx) noticeWrite(this.#store.internals.finder, "collection.update");
     const at = this.#at(id);
+    const apply = this.#patch(patch, options);
+    const { after } = await writeRecord(this.#store, at, options, (before) => before && apply(at, before));
+    return after?.record ?? null;
+  }
+
+  async upsert(name: string, where: unknown, changes: unknown, options: UpdateOptions = NO_OPTIONS): Promise<Fields> {
+    checkCall("upsert", options);
+    if (!options.tx) noticeWrite(this.#store.internals.finder, "collection.upsert");
+    const { insert, update } = fieldsOf("the third argument of upsert", changes, ["insert", "update"]);
+    if (insert === undefined || update === undefined)
+      throw badRequest("upsert needs both insert and update: pass update: {} to keep an existing record as it is");
+    const writes = { insertion: this.#insertion(insert, options), patch: this.#patch(update, options) };
+    return await upsert(this.#store, this.#queries, { scope: this.#scope, name, where }, writes, options);
+  }
+
+  #patch(patch: unknown, options: UpdateOptions): Patch {
     const { schema } = this.#store.declaration;
     const given = typeof patch === "function" ? undefined : givenPatch(patch, options.ignoreUndefined);
-    const { after } = await writeRecord(this.#store, at, options, (before) => {
-      if (!before) return undefined;
+    return (at, before) => {
       const { text } = before;
       const fields = given ?? computedPatch(patch as (record: Fields) => unknown, this.#decode({ at, text }));
       const patched = encodePatch(schema, at, text, fields);
@@ -155,8 +185,7 @@ class TenantRecords {
       const maySurprise = given ? options.ignoreUndefined === undefined : options.ignoreUndefined;
       if (maySurprise) warnOfErasure(fields, text, patched.text, !given);
       return { ...patched, expiry: expiryOf(options, before.expiry) };
-    });
-    return after?.record ?? null;
+    };
   }
 
   async delete(id: string, options: RecordOptions = NO_OPTIONS): Promise<{ readonly found: boolean }> {

@@ -57,7 +57,7 @@ export class Store {
 
   /** Runs in the caller's transaction, or in a new one. */
   async write<Result>(
-    { key }: RecordKey,
+    { key }: Pick<RecordKey, "key">,
     options: RecordOptions,
     work: (view: TransactionView) => Promise<Result>,
   ): Promise<Result> {

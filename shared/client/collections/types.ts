@@ -119,6 +119,20 @@ export type RecordPatch<Output> = {
   [Name in keyof Output as Exclude<Name, "id">]?: Output[Name] | (undefined extends Output[Name] ? undefined : never);
 };
 
+// The compiler does not look for misspelt fields in a function's result. The first branch
+// refuses a wrong result, with a message about only its fields. Its template literal keeps
+// `Result` from being inferred there.
+/** A patch, or a function that returns one, which is its `Result`. */
+export type RecordUpdate<Output, Result, Ignores> = false extends
+  | (Result extends void ? false : true)
+  | {
+      [Name in keyof Result]: Result[Name] extends RecordField<Output, Name> | undefined ? true : false;
+    }[keyof Result]
+  ? (record: Output) => { [Name in `${keyof Result & string}`]?: RecordField<Output, Name> }
+  :
+      | RecordPatch<[Ignores] extends [true] ? Partial<Output> : Output>
+      | ((record: Output) => Result & RecordPatch<Output>);
+
 export interface RecordOptions extends CommitOptions {
   /** Makes the call a part of this transaction. Then pass `timeoutMs` and `signal` to that. */
   readonly tx?: Transaction | undefined;
@@ -213,6 +227,16 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
   insert(record: NewRecord<Input, Output>, options?: RecordWriteOptions): Promise<Output>;
 
   /**
+   * Inserts any number of records in shared commits, with bounded memory. It is not atomic.
+   * @throws KvError at the first refusal. `details.inserted` is the number of leading records that
+   * are stored. Of the later ones, `details.storedIds` are stored, and `details.unknownIds` may be.
+   */
+  insertMany(
+    records: Iterable<NewRecord<Input, Output>> | AsyncIterable<NewRecord<Input, Output>>,
+    options?: UpkeepOptions,
+  ): Promise<{ readonly inserted: number }>;
+
+  /**
    * Inserts a record, or replaces it and its expiry. Returns the new one.
    * @throws KvError CONDITION_FAILED with `details.index` if a unique value is taken
    */
@@ -226,18 +250,7 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
    */
   update<Result, Ignores extends boolean | undefined = boolean | undefined>(
     id: Output["id"],
-    // The compiler does not look for misspelt fields in a function's result. The first branch
-    // refuses a wrong result, with a message about only its fields. Its template literal keeps
-    // `Result` from being inferred there.
-    patch: false extends
-      | (Result extends void ? false : true)
-      | {
-          [Name in keyof Result]: Result[Name] extends RecordField<Output, Name> | undefined ? true : false;
-        }[keyof Result]
-      ? (record: Output) => { [Name in `${keyof Result & string}`]?: RecordField<Output, Name> }
-      :
-          | RecordPatch<[Ignores] extends [true] ? Partial<Output> : Output>
-          | ((record: Output) => Result & RecordPatch<Output>),
+    patch: RecordUpdate<Output, Result, Ignores>,
     options?: RecordWriteOptions & {
       /**
        * True skips the fields that are undefined in the patch, and false removes them. By default,
@@ -246,6 +259,24 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
       readonly ignoreUndefined?: Ignores | undefined;
     },
   ): Promise<Output | null>;
+
+  /**
+   * Updates the record with these values in a unique index, or else inserts one, atomically.
+   * @returns the new record
+   * @throws KvError BAD_REQUEST if `insert` lacks those values, or as `insert` and `update` do
+   */
+  upsert<Index extends keyof Unique & string, Result, Ignores extends boolean | undefined = boolean | undefined>(
+    index: Index,
+    where: IndexWhere<Output, { readonly by: Unique[Index] }> extends infer Where
+      ? { [Name in keyof Where]: NonNullable<Where[Name]> }
+      : never,
+    changes: {
+      readonly insert: NewRecord<Input, Output>;
+      /** A patch, or a function that returns one, as for `update`. */
+      readonly update: RecordUpdate<Output, Result, Ignores>;
+    },
+    options?: RecordWriteOptions & { readonly ignoreUndefined?: Ignores | undefined },
+  ): Promise<Output>;
 
   /** Deletes a record with its index entries. */
   delete(id: Output["id"], options?: RecordOptions): Promise<{ readonly found: boolean }>;

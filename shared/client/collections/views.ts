@@ -60,6 +60,8 @@ export class PlainView implements View {
 export class TransactionView implements View {
   static readonly #ofCallers = new WeakMap<Transaction, TransactionView>();
   readonly copy: number;
+  /** How many keys the commit may change. */
+  keysMax: number = ATOMIC_KEYS_MAX;
   readonly #tx: Transaction;
   #lastCall: Promise<unknown> | undefined;
   #calls = 0;
@@ -121,9 +123,12 @@ export class TransactionView implements View {
   /** The commit would refuse them too, but without a word of indexes. @throws KvError TOO_LARGE */
   checkCapacity(keys: readonly string[]): void {
     const written = Transaction.writtenBy(this.#tx);
-    if (written.size + keys.filter((key) => !written.has(key)).length <= ATOMIC_KEYS_MAX) return;
-    const limit = `a transaction changes at most ${ATOMIC_KEYS_MAX} keys, and each record and index entry is one`;
-    throw new KvError("TOO_LARGE", `${limit}: to load many records, write them concurrently without tx`);
+    if (written.size + keys.filter((key) => !written.has(key)).length <= this.keysMax) return;
+    const limit = `a transaction changes at most ${this.keysMax} keys, and each record and index entry is one`;
+    throw new KvError(
+      "TOO_LARGE",
+      `${limit}: to load many records, use insertMany, or write them concurrently without tx`,
+    );
   }
 
   /** @param value Undefined deletes the key. */

@@ -1,12 +1,12 @@
 // Changes one record and its index entries in a transaction (I1, I2, I3). No other code changes a
 // record.
 import { KvError } from "../../errors.ts";
-import { fieldsIn } from "../../json.ts";
+import { type Fields, fieldsIn } from "../../json.ts";
 import { quotedKey } from "../../text.ts";
 import type { Seen } from "./definition.ts";
 import { entriesOf, type RecordKey, type StoredIndex } from "./format.ts";
 import { reportMove } from "./loops.ts";
-import { withDetails } from "./record-codec.ts";
+import { type Encoded, withDetails } from "./record-codec.ts";
 import type { Store } from "./store.ts";
 import type { RecordOptions } from "./types.ts";
 import { isSameExpiry, type TransactionView, type Value } from "./views.ts";
@@ -16,28 +16,42 @@ interface Replaced<After extends Value | undefined = Value | undefined> {
   readonly after: After;
 }
 
-/**
- * Buffers nothing unless it succeeds, so the caller's transaction may catch its error and continue.
- * @param change Returns the new value, undefined to delete, or its argument to write nothing.
- * @throws KvError with `details.id`
- */
+/** Returns the new value, undefined to delete, or its argument to write nothing. */
+export type Change<After> = (before: Value | undefined, seen: Seen) => After;
+
+/** A new record that the schema has accepted. */
+export interface Insertion extends Encoded {
+  readonly at: RecordKey;
+  readonly given: Fields;
+  readonly change: Change<Value>;
+}
+
+/** @throws KvError with `details.id` */
 export async function writeRecord<After extends Value | undefined>(
   store: Store,
   at: RecordKey,
   options: RecordOptions,
-  change: (before: Value | undefined, seen: Seen) => After,
+  change: Change<After>,
 ): Promise<Replaced<After>> {
   try {
-    return await store.write(at, options, async (view) => {
-      const [seen, [before]] = await Promise.all([store.definition.read(view), store.readRecords(view, [at])]);
-      store.definition.checkWritable(seen);
-      const replaced = { before, after: change(before, seen) };
-      if (replaced.after !== before) await replace(store, view, at, seen, replaced);
-      return replaced;
-    });
+    return await store.write(at, options, (view) => changeRecord(store, view, at, change));
   } catch (error) {
     throw withDetails(error, { id: at.id });
   }
+}
+
+/** Buffers nothing unless it succeeds, so the transaction may catch its error and continue. */
+export async function changeRecord<After extends Value | undefined>(
+  store: Store,
+  view: TransactionView,
+  at: RecordKey,
+  change: Change<After>,
+): Promise<Replaced<After>> {
+  const [seen, [before]] = await Promise.all([store.definition.read(view), store.readRecords(view, [at])]);
+  store.definition.checkWritable(seen);
+  const replaced = { before, after: change(before, seen) };
+  if (replaced.after !== before) await replace(store, view, at, seen, replaced);
+  return replaced;
 }
 
 async function replace(

@@ -34,7 +34,7 @@ export class CloseGate {
 
   /** Runs a call that `drain` waits for. @throws KvError SHUTTING_DOWN */
   async hold<Result>(timeoutMs: number, call: () => Promise<Result>): Promise<Result> {
-    if (this.#state !== "open") throw clientClosed();
+    if (this.refuses) throw clientClosed();
     this.#held++;
     this.#patienceMs = Math.max(this.#patienceMs, timeoutMs);
     try {

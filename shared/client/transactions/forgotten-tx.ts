@@ -78,6 +78,8 @@ const WRITES = {
   add: ["stream.add", "use tx.add(stream, value)"],
   deleteStream: ["stream.delete", "call it before the transaction"],
   "collection.insert": ["a collection's insert", "pass { tx }"],
+  "collection.insertMany": ["a collection's insertMany", "insert each record with { tx }"],
+  "collection.upsert": ["a collection's upsert", "pass { tx }"],
   "collection.put": ["a collection's put", "pass { tx }"],
   "collection.update": ["a collection's update", "pass { tx }"],
   "collection.delete": ["a collection's delete", "pass { tx }"],
