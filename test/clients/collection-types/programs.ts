@@ -4,7 +4,8 @@
 // `refused at length` permits a longer one, where the compiler compares whole types.
 
 const HEADER = `
-import type { KvClient, NewRecord, RecordPatch, StandardSchema, TenantRecords } from "holdfast";
+import { anyOf } from "holdfast";
+import type { IndexBound, IndexWhere, KvClient, ListOptions, NewRecord, RecordPatch, StandardSchema, TenantRecords } from "holdfast";
 declare const kv: KvClient;
 type Same<One, Other> = (<T>() => T extends One ? 1 : 2) extends <T>() => T extends Other ? 1 : 2 ? true : false;`;
 
@@ -74,7 +75,7 @@ export const issues = kv.collection("issues", {
   onInvalid: (error) => error.details["id"],
 });
 export const acme = issues.tenant("acme");
-export const { list, insert, update } = acme;
+export const { list, insert, update, upsert } = acme;
 const apart = { schema: Issue, indexes: { label: { by: [{ field: "labels", default: [] }] } } } as const;
 kv.collection("x", apart).list("label", { labels: "bug" });
 kv.collection("x", { schema: NoId }); // refused at length: 'id' is missing
@@ -144,10 +145,40 @@ issues.list("status", { project: "web", status: "open" }); // refused: "open"
 issues.list("status", { project: null, status: "todo" }); // refused: 'null'
 issues.list("status", todo, { from: 3 }); // refused: 'Date'
 issues.list("label", { labels: ["bug"], open: true }); // refused: 'string[]'
-issues.list("owner", { assignee: undefined, parent: null }); // refused: 'string | null'
-issues.list("newest", { project: "web" }); // refused: 'never'
+issues.list("owner", { assignee: undefined, parent: null }); // refused: 'undefined'
+issues.list("newest", { project: "web" }); // refused: never
 issues.iterate("newest", {}, { limit: 1 }); // refused: 'limit'
 kv.transaction((tx) => issues.count("newest", {}, { tx })); // refused: 'tx'`;
+
+const QUERIES = `
+export const states = anyOf(["todo", "done"]);
+issues.list("status", { project: anyOf(issue.labels), status: states }, { offset: 40, filter: (one) => one.assignee?.startsWith("a") });
+issues.iterate("label", { labels: anyOf(["bug", null]), open: anyOf(new Set([true])) }, { filter: ({ open }) => open });
+issues.count("owner", { assignee: anyOf([]), parent: null }, { startsWith: "a" });
+(await issues.count()) + (await acme.count({ timeoutMs: 1 }));
+issues.list("status", { ...todo, status: anyOf(["open"]) }); // refused at length: "open"
+issues.list("status", { ...todo, project: anyOf("web") }); // refused: 'string'
+issues.find("name", { project: anyOf(["web"]), name: "fix" }); // refused: AnyOf
+issues.list("status", todo, { startsWith: "2026" }); // refused: 'undefined'
+issues.list("status", todo, { filter: (one) => one.opne }); // refused: 'opne'
+issues.list("status", todo, { filter: async (one) => one.open }); // refused at length: Promise
+issues.count("status", todo, { filter: () => true }); // refused: 'filter'
+issues.count({ project: "web" }); // refused: 'project'`;
+
+const UPSERTS = `
+const fix = { project: "web", name: "Fix" };
+const upserted = await issues.upsert("name", fix, { insert: draft, update: (old) => ({ rank: old.rank + 1, status: "done" }) });
+true satisfies Same<typeof upserted, Issue>;
+kv.transaction((tx) => issues.upsert("name", fix, { insert: draft, update: { name: issue.assignee } }, { tx, ignoreUndefined: true }));
+(await issues.insertMany([draft, { ...draft, status: "done" }])).inserted.toFixed();
+acme.insertMany(issues.all(), { onProgress: ({ records }) => records.toFixed() });
+issues.upsert("status", fix, { insert: draft, update: {} }); // refused: "name"
+issues.upsert("name", fix, { insert: fix, update: {} }); // refused at length: rank
+issues.upsert("name", fix, { insert: draft, update: { rank: "1" } }); // refused: 'number'
+issues.upsert("name", fix, { insert: draft, update: (old) => ({ rank: old.rank, asignee: "ann" }) }); // refused: 'string' is not assignable
+kv.collection("x", { schema: Issue, unique: { a: ["parent"] } }).upsert("a", { parent: null }, { insert: draft, update: {} }); // refused: 'null'
+issues.insertMany([{ ...draft, rank: "1" }]); // refused at length: 'number'
+kv.transaction((tx) => issues.insertMany([], { tx })); // refused: 'tx'`;
 
 const PAGING = `
 let after: string | undefined;
@@ -200,6 +231,14 @@ export async function copy<Item extends { id: string }>(schema: StandardSchema<u
 export function edit<Input, Item extends { id: string }>(items: TenantRecords<Input, Item>, first: NewRecord<Input, Item>, patch: RecordPatch<Item>) {
   return [items.insert(first), items.update("1", patch), items.update("1", () => patch)];
 }
+export function pageOf<Item extends { id: string }, Indexes, Name extends keyof Indexes & string>(
+  items: TenantRecords<unknown, Item, Indexes>, name: Name, where: IndexWhere<Item, Indexes[Name]>, options: ListOptions<IndexBound<Item, Indexes[Name]>>,
+) {
+  return [items.list(name, where, options), items.iterate(name, where, options), items.count(name, where, options)];
+}
+declare const dated: ListOptions<Date>;
+export const general: ListOptions = dated;
+export const anyRecords: TenantRecords<any, { id: string }> = acme;
 declare const either: Partial<Issue> | ((old: Issue) => Partial<Issue>);
 issues.update("1", either);
 declare function mustGet<Input, Item extends { id: string }>(from: TenantRecords<Input, Item>): Item;
@@ -210,6 +249,6 @@ for (const each of [issues, users, payments]) await each.prepare({ onProgress: (
 export const PROGRAMS: Readonly<Record<string, string>> = Object.fromEntries(
   Object.entries(SCHEMAS).map(([library, schemas]) => [
     library,
-    [HEADER, schemas, DECLARATIONS, WRITES, READS, PAGING, SHAPES, HELPERS].join("\n"),
+    [HEADER, schemas, DECLARATIONS, WRITES, READS, QUERIES, UPSERTS, PAGING, SHAPES, HELPERS].join("\n"),
   ]),
 );
