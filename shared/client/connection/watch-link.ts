@@ -6,7 +6,7 @@ import { KvError } from "../../errors.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { clearInterval, queueMicrotask, setInterval } from "../../process/timers.ts";
 import type { CoordinatorMessage, WatchAnswer, WatchesAnswer } from "../../protocol/client-messages.ts";
-import { withTimeline } from "../../protocol/cursor.ts";
+import { withHistory } from "../../protocol/cursor.ts";
 import type { RequestOf } from "../../protocol/operations.ts";
 import { SetQueue } from "../../set-queue.ts";
 import { type CallOptions, PromiseCall } from "./calls.ts";
@@ -291,9 +291,10 @@ async function endOf(stream: Promise<unknown>): Promise<KvError> {
   }
 }
 
-function reachedIn(session: Session, { timeline, asOf, token }: WatchAnswer, cursor: string): ReachedCursor {
+function reachedIn(session: Session, answer: WatchAnswer, cursor: string): ReachedCursor {
+  const { asOf, token } = answer;
   return {
-    cursor: withTimeline(cursor, timeline),
+    cursor: withHistory(cursor, answer),
     asOfMs: Math.min(asOf ?? Infinity, monotonicMs()),
     acknowledge: () => {
       // If this acknowledgement is lost, the next one covers it.

@@ -4,7 +4,7 @@
 // operations. A feed is cheap: it has no timer, and caches no keys.
 import type { KvError } from "../../errors.ts";
 import type { WatchAnswer, WatchedChange } from "../../protocol/client-messages.ts";
-import { resumeFields, withTimeline } from "../../protocol/cursor.ts";
+import { resumeFields, withHistory } from "../../protocol/cursor.ts";
 import type { LeaderFinder } from "../connection/leader-finder.ts";
 import { hubOf, type WatchHub } from "../connection/watch-hub.ts";
 import type { ReachedCursor, Subscription } from "../connection/watch-link.ts";
@@ -132,10 +132,11 @@ class FeedSubscription implements Subscription {
     };
   }
 
-  received({ start, timeline, reset, rewound, changes = [] }: WatchAnswer): void {
+  received(answer: WatchAnswer): void {
+    const { start, reset, rewound, changes = [] } = answer;
     // W2: a watch from "now" resumes at this cursor, even if no change has come yet.
     if (start !== undefined) {
-      this.since = withTimeline(start, timeline);
+      this.since = withHistory(start, answer);
       this.#listener.started?.(this.since);
     }
     if (reset === true) {
