@@ -1,7 +1,8 @@
 // The instances of the client library that REST runs, which requests lease.
 //
-// - The leader runs it for streams, which are a feature of the library. Such a client reaches only
-//   this coordinator: when that stops leading, its readers end, and the HTTP clients reconnect.
+// - The leader runs it for streams and collections, which are features of the library. Such a
+//   client reaches only this coordinator: when that stops leading, its readers end, and the HTTP
+//   clients reconnect.
 // - A standby runs it for the requests that it forwards. Such a client presents its callers' token
 //   to the leader, and follows a failover.
 //
@@ -77,7 +78,7 @@ export class LibraryClients {
   }
 
   /** @throws KvError such as NOT_LEADER, before anything was done */
-  async forStreams(request: Sent, timeoutMs?: number): Promise<StreamLease> {
+  async withLibrary(request: Sent, timeoutMs?: number): Promise<StreamLease> {
     const lease = this.#forwarded.get(request.raw) ?? (await this.#atLeader(request));
     const { client, ending } = lease;
     const waitMs = timeoutMs ?? lease.timeoutMs;

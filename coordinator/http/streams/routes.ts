@@ -40,7 +40,7 @@ function addRoute(clients: LibraryClients, budget: MemoryBudget): Route {
       toJson(name, body); // so that a standby refuses 1e999, too
       return await new Reservation(budget, tokenOf(request)).during(async (reservation) => {
         reservation.add(parsedBytes(body));
-        const lease = await clients.forStreams(request, (query as AddQuery).timeoutMs);
+        const lease = await clients.withLibrary(request, (query as AddQuery).timeoutMs);
         return await add(lease, name, body, query as AddQuery).finally(() => lease.ending.abort());
       });
     },
@@ -99,7 +99,7 @@ function readRoute(clients: LibraryClients, options: EventOptions): Route {
     handle: async (request, reply) => {
       const start = startOf(request);
       if (request.method === "HEAD") return reply.type(EVENT_TYPE).send();
-      const lease = await clients.forStreams(request);
+      const lease = await clients.withLibrary(request);
       try {
         admit(reply);
         return await sendEvents(lease, nameOf(request), start, reply, options).finally(() => readers--);

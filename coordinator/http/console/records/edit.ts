@@ -1,0 +1,109 @@
+// Reads and writes a record by its key, for the console's table and its key browser.
+//
+// An edit is a compare-and-set on the record's text. Once the user has seen a conflict, only the
+// edited fields are compared and written, so that a record with a busy counter can be corrected.
+
+import type { KvClient } from "../../../../shared/client/client.ts";
+import { isSameJson, ownField } from "../../../../shared/client/collections/values/trees.ts";
+import { textOf } from "../../../../shared/client/collections/views.ts";
+import type { CommitOptions } from "../../../../shared/client/options.ts";
+import { badRequest, KvError } from "../../../../shared/errors.ts";
+import { type Fields, fieldsIn } from "../../../../shared/json.ts";
+import { withProgramNames } from "../../../../shared/process/command-line.ts";
+import { quotedKey, shellWord } from "../../../../shared/text.ts";
+import { changeText, riskyChanges } from "../../../records/json-types.ts";
+import { type CollectionKey, collectionKeyOf } from "../../../records/keys.ts";
+import { openCollection, type StoredCollection } from "../../../records/stored-collection.ts";
+import { parseFields } from "../../../records/typed-json.ts";
+
+/** Each text is null where there is no record. */
+export interface Edit {
+  readonly key: string;
+  /** The stored text from which the user began. */
+  readonly before: string | null;
+  readonly text: string | null;
+  /** The stored text that a conflict has shown since. */
+  readonly seen?: string | null;
+  /** Default: the expiry stays. Null removes it. */
+  readonly ttlMs?: number | null;
+  /** The user has agreed to change the types of fields, or to remove some. */
+  readonly confirmed?: boolean;
+}
+
+export type EditResult =
+  | { readonly result: "done" }
+  | { readonly result: "conflict"; readonly stored: string | null }
+  | { readonly result: "unconfirmed"; readonly changes: readonly string[] };
+
+interface Owner {
+  readonly at: CollectionKey;
+  /** With the collection's prefix. */
+  readonly client: KvClient;
+  readonly collection: StoredCollection;
+}
+
+/** Empty if the key belongs to no collection. */
+export async function describeKey(kv: KvClient, key: string, limits: CommitOptions): Promise<object> {
+  const owner = await ownerOf(kv, key, limits);
+  if (!owner) return {};
+  const { at, collection } = owner;
+  const details = at.kind === "record" ? await collection.read(at.id) : { repair: repairCommand(at) };
+  return { ...at, collection: at.prefix + at.name, ...details };
+}
+
+function repairCommand({ prefix, name }: CollectionKey): string {
+  const command = `${withProgramNames("./runtime")} records ${shellWord(name)} repair`;
+  return prefix === "" ? command : `${command} --prefix ${shellWord(prefix)}`;
+}
+
+/** @throws KvError CONDITION_FAILED for a duplicate, BAD_REQUEST, NOT_FOUND */
+export async function editRecord(kv: KvClient, edit: Edit, limits: CommitOptions): Promise<EditResult> {
+  const { key, before, text, seen = before, ttlMs } = edit;
+  const owner = await ownerOf(kv, key, limits);
+  if (owner?.at.kind !== "record") throw new KvError("NOT_FOUND", `${quotedKey(key)} is no record of a collection`);
+  const { id, prefix } = owner.at;
+  const { records } = owner.collection;
+  const typed = text === null ? undefined : parseFields(text);
+  if (typed && typed["id"] !== id) throw badRequest(`a record has the id of its key: write "id": ${quotedKey(id)}`);
+  return await owner.client.transaction(async (tx): Promise<EditResult> => {
+    const entry = await tx.get(key.slice(prefix.length));
+    const stored = entry && textOf(entry);
+    if (!typed) {
+      if (stored !== null && stored !== seen) return { result: "conflict", stored };
+      await records.delete(id, { tx });
+      return { result: "done" };
+    }
+    const record = merged(edit, typed, stored);
+    if (!record) return { result: "conflict", stored };
+    const changes = edit.confirmed ? [] : riskyChanges(fieldsIn(stored ?? before ?? ""), record);
+    if (changes.length > 0) return { result: "unconfirmed", changes: changes.map(changeText) };
+    const expiry = ttlMs === undefined ? { expiresAt: entry?.expiresAt ?? undefined } : { ttlMs };
+    await records.put({ ...record, id }, { tx, ...expiry });
+    return { result: "done" };
+  }, limits);
+}
+
+/** The record to store. Undefined if that would overwrite a change which the user has not seen. */
+function merged({ before, seen }: Edit, typed: Fields, stored: string | null): Fields | undefined {
+  if (stored === (seen === undefined ? before : seen) && (stored === before || stored === null)) return typed;
+  if (stored === null || seen === null || seen === undefined) return undefined;
+  const [old, shown, now] = [fieldsIn(before ?? ""), fieldsIn(seen), fieldsIn(stored)];
+  const differs = (one: Fields, other: Fields, name: string): boolean =>
+    !isSameJson(ownField(one, name), ownField(other, name));
+  const edited = Object.keys({ ...old, ...typed }).filter((name) => differs(old, typed, name));
+  if (edited.some((name) => differs(shown, now, name))) return undefined;
+  return { ...now, ...Object.fromEntries(edited.map((name) => [name, ownField(typed, name)])) };
+}
+
+async function ownerOf(kv: KvClient, key: string, limits: CommitOptions): Promise<Owner | undefined> {
+  const at = collectionKeyOf(key);
+  if (!at) return undefined;
+  const client = at.prefix === "" ? kv : kv.prefix(at.prefix);
+  const tenant = "tenant" in at ? at.tenant : undefined;
+  const collection = await openCollection(client, at.name, { tenant, ...limits }).catch((error: KvError) => {
+    // Such as `prod:dns:record:1` with a token for `prod:dns:`, or a name that no collection can have.
+    if (error.code !== "FORBIDDEN" && error.code !== "TOO_LARGE") throw error;
+    return undefined;
+  });
+  return collection && { at, client, collection };
+}
