@@ -1,5 +1,6 @@
 // On a phone, the menu shows one part of the page at a time. A wider page shows everything, and the
-// menu scrolls to it.
+// menu scrolls to it. The records always have the page to themselves.
+import { isAtRecords } from "./records/place.js";
 
 const phone = matchMedia("(max-width: 760px)"); // as in frame.css
 const links = document.querySelectorAll("nav a[href^='#']");
@@ -7,21 +8,30 @@ let part;
 
 export function startParts() {
   addEventListener("hashchange", () => {
-    show();
-    if (phone.matches) scrollTo(0, 0);
+    const wasAtRecords = part === "records";
+    navigate();
+    if (phone.matches || part === "records") scrollTo(0, 0);
+    else if (wasAtRecords) target()?.scrollIntoView(); // it was hidden when the browser tried
   });
   phone.addEventListener("change", show);
+  navigate();
+}
+
+const target = () => document.getElementById(isAtRecords() ? "records" : location.hash.slice(1));
+
+function navigate() {
+  part = location.hash === "" ? "health" : (target()?.dataset.part ?? part ?? "health");
   show();
+  if (isAtRecords()) void import("./records/records.js").then(({ showRecords }) => isAtRecords() && showRecords());
 }
 
 function show() {
-  const target = document.getElementById(location.hash.slice(1) || "health");
-  part = target?.dataset.part ?? part ?? "health";
+  document.body.classList.toggle("at-records", part === "records");
   for (const section of document.querySelectorAll("[data-part]"))
     section.classList.toggle("elsewhere", section.getAttribute("data-part") !== part);
   for (const link of links) {
     const linked = document.getElementById(link.getAttribute("href")?.slice(1) ?? "")?.dataset.part;
-    if (phone.matches && linked === part) link.setAttribute("aria-current", "true");
+    if ((phone.matches || part === "records") && linked === part) link.setAttribute("aria-current", "true");
     else link.removeAttribute("aria-current");
   }
 }

@@ -1,0 +1,172 @@
+// The panel in which one record is read, edited and deleted.
+//
+// No answer of the server replaces what was typed. After a concurrent change, the panel lists what
+// the other client has stored, and the next save writes only the fields that were edited here.
+import { wordsOf } from "../api.js";
+import { confirm } from "../cluster/manage.js";
+import { el, escaped, keyText } from "../format.js";
+import { viewer } from "../viewer.js";
+import { asFields, asJson, fieldsIn } from "./fields.js";
+import { describeKey, sendEdit } from "./requests.js";
+
+const CHANGES_SHOWN = 20;
+const VALUE_CHARS_SHOWN = 300;
+
+/** @returns {Promise<string | undefined>} What was done, once the panel has closed. */
+export function editRecord(key) {
+  return new Promise((resolve) => void new Editor(key, resolve).read());
+}
+
+class Editor {
+  #key;
+  #id = "";
+  /** The stored text on which the edit is based. */
+  #before = "";
+  /** @type {string | null | undefined} What the last conflict has shown. Null: it was deleted. */
+  #seen;
+  /** @type {import("./fields.js").Inputs | undefined} */
+  #inputs;
+  #isEdited = false;
+  #isSending = false;
+  #facts = el("p.muted.small", "Reading…");
+  #body = el("div.drawer-body", { oninput: () => (this.#isEdited = true) });
+  #notice = el("div.drawer-notice", { role: "alert" });
+  #toggle = el("button.small", { hidden: true, onclick: () => this.#switchInputs() });
+  #delete = el("button.danger.change", { hidden: true, onclick: () => void this.#remove() }, "Delete…");
+  #submit = el("button.primary.change", { hidden: true, type: "submit" }, "Save");
+  #dialog = el("dialog.drawer", { "aria-labelledby": "record-title" });
+
+  constructor(key, onClosed) {
+    this.#key = key;
+    const instead = (action) => (event) => {
+      event.preventDefault();
+      void action();
+    };
+    const leave = instead(() => this.#leave());
+    const title = el("h2", { id: "record-title" }, viewer.readOnly ? "Record" : "Edit record");
+    this.#dialog.append(
+      el(
+        "form",
+        { onsubmit: instead(() => this.#save()) },
+        el("div.drawer-head", el("div", title, this.#facts), this.#toggle),
+        this.#body,
+        this.#notice,
+        el("div.drawer-foot", this.#delete, el("button", { onclick: leave }, "Close"), this.#submit),
+      ),
+    );
+    // A browser does not let a page prevent `cancel` twice in a row, but the key always.
+    this.#dialog.addEventListener("keydown", (event) => event.key === "Escape" && !event.isComposing && leave(event));
+    this.#dialog.addEventListener("cancel", leave);
+    const keepPage = (event) => this.#isEdited && event.preventDefault();
+    addEventListener("beforeunload", keepPage);
+    this.#dialog.addEventListener("close", () => {
+      removeEventListener("beforeunload", keepPage);
+      this.#dialog.remove();
+      onClosed(this.#dialog.returnValue || undefined);
+    });
+    document.body.append(this.#dialog);
+    this.#dialog.showModal();
+  }
+
+  /** Never rejects. */
+  async read() {
+    try {
+      const { collection, tenant, id, text, expiresAt } = await describeKey(this.#key);
+      if (text === undefined) throw new Error("This record no longer exists.");
+      this.#id = keyText(id);
+      this.#before = text;
+      const expiry = expiresAt && `expires ${new Date(expiresAt).toLocaleString("en-GB")}`;
+      const facts = [keyText(collection), tenant && `tenant ${keyText(tenant)}`, expiry];
+      this.#facts.textContent = facts.filter(Boolean).join(" · ");
+      this.#toggle.hidden = this.#delete.hidden = this.#submit.hidden = false;
+      this.#show(asFields(text) ?? asJson(text));
+    } catch (error) {
+      this.#facts.textContent = "";
+      this.#fail(error);
+    }
+  }
+
+  /** @param {import("./fields.js").Inputs} inputs */
+  #show(inputs) {
+    this.#inputs = inputs;
+    this.#toggle.textContent = inputs.isJson ? "Show fields" : "Show JSON";
+    this.#body.replaceChildren(inputs.element);
+    this.#body.querySelector("textarea:read-write, select:enabled")?.focus();
+  }
+
+  #switchInputs() {
+    try {
+      const text = this.#inputs?.text();
+      const other = this.#inputs?.isJson ? asFields(text) : asJson(text);
+      if (!other) throw new Error("This cannot be shown as fields. Check that it is a valid JSON object.");
+      this.#show(other);
+    } catch (error) {
+      this.#fail(error);
+    }
+  }
+
+  async #leave() {
+    const question = { title: "Discard your edits?", text: "They are not saved.", action: "Discard", dangerous: true };
+    if (this.#isSending || (this.#isEdited && !(await confirm(question)))) return;
+    this.#dialog.close();
+  }
+
+  async #save() {
+    if (!viewer.readOnly) await this.#send(() => this.#inputs?.text(), "Saved");
+  }
+
+  async #remove() {
+    const text = `${this.#id} and its index entries are deleted. This cannot be undone.`;
+    if (await confirm({ title: "Delete this record?", text, action: "Delete", dangerous: true }))
+      await this.#send(() => null, "Deleted");
+  }
+
+  async #send(textOf, done) {
+    if (this.#isSending) return;
+    this.#isSending = true;
+    this.#submit.ariaDisabled = "true";
+    this.#notice.replaceChildren();
+    try {
+      const text = textOf();
+      const { result, stored } = await sendEdit({ key: this.#key, before: this.#before, seen: this.#seen, text });
+      if (result === "done") this.#dialog.close(`${done} ${this.#id}.`);
+      if (result === "conflict") this.#showConflict(stored, text === null);
+    } catch (error) {
+      this.#fail(error);
+    } finally {
+      this.#isSending = false;
+      this.#submit.ariaDisabled = "false";
+    }
+  }
+
+  #showConflict(stored, isDelete) {
+    this.#seen = stored;
+    const advice = isDelete
+      ? "Nothing was deleted."
+      : "Nothing was saved. Save again to write the fields that you edited.";
+    const parts =
+      stored === null
+        ? [el("p", "This record was deleted meanwhile, or has expired. Save again to insert it, without an expiry.")]
+        : [el("p", "Another client has changed this record:"), changesOf(this.#before, stored), el("p", advice)];
+    this.#notice.replaceChildren(el("div.banner", { tabIndex: 0 }, ...parts));
+  }
+
+  #fail(error) {
+    this.#notice.replaceChildren(el("p.banner.bad", wordsOf(error)));
+  }
+}
+
+function changesOf(before, stored) {
+  const [old, now] = [before, stored].map((text) => new Map(Object.entries(fieldsIn(text) ?? {})));
+  const names = [...new Set([...old.keys(), ...now.keys()])].filter(
+    (name) => JSON.stringify(old.get(name)) !== JSON.stringify(now.get(name)),
+  );
+  const lines = names.slice(0, CHANGES_SHOWN).map((name) => {
+    if (!now.has(name)) return `${keyText(name)} was removed`;
+    const json = JSON.stringify(now.get(name));
+    const cut = json.length > VALUE_CHARS_SHOWN ? `${json.slice(0, VALUE_CHARS_SHOWN)}…` : json;
+    return `${keyText(name)} is now ${escaped(cut)}`;
+  });
+  if (names.length > CHANGES_SHOWN) lines.push(`and ${names.length - CHANGES_SHOWN} more`);
+  return el("ul", ...lines.map((line) => el("li.mono", line)));
+}
