@@ -3,12 +3,13 @@
 // the console below a path.
 
 class Refusal extends Error {
-  /** @param {{ detail: string, code?: string, outcome?: string, version?: string }} problem */
-  constructor({ detail, code, outcome, version }) {
+  /** @param {{ detail: string } & Record<string, string | undefined>} problem */
+  constructor({ detail, code, outcome, version, index }) {
     super(detail);
     this.code = code;
     this.outcome = outcome;
     this.version = version;
+    this.index = index;
   }
 }
 

@@ -2,7 +2,8 @@
 // version that is shown, so no concurrent write is lost.
 
 import { call, getByPath, run, wordsOf } from "../api.js";
-import { byId, bytes, duration, el, keyText, table } from "../format.js";
+import { byId, bytes, duration, el, keyText, put, table } from "../format.js";
+import { collectionNote, writeKey } from "./collection-keys.js";
 import { jsonOf } from "./json.js";
 import { withLineEnds } from "./line-ends.js";
 import { highlight, highlightedKey, keep, startList } from "./key-list.js";
@@ -12,11 +13,13 @@ import { confirm } from "../cluster/manage.js";
 import { isOperator, viewer } from "../viewer.js";
 
 const detail = byId("key-detail");
-/** The page's own writes are shown within this time. */
-const OWN_WRITE_MS = 500;
+/** A change is shown after this time. By then, a key that was being opened may show it. */
+const SETTLE_MS = 500;
 /** The version that is shown, and whether the user has edited its value. */
 let shownVersion;
 let isEdited = () => false;
+/** Ends when the last write of this page is shown. */
+let writing = Promise.resolve();
 /** How often a key was opened. */
 let opened = 0;
 /** @type {StreamView | undefined} The stream that was opened last. */
@@ -80,10 +83,12 @@ function isNewer(version, shown = "0.0") {
 }
 
 /** Shows another client's change, unless this page has unsaved edits. */
-async function changedElsewhere({ key, version }) {
+async function changedElsewhere({ key, version, hasValue }) {
   if (stream && streamOf(key) === stream.partition) void stream.refresh();
   if (key !== highlightedKey()) return;
-  await new Promise((resolve) => setTimeout(resolve, OWN_WRITE_MS));
+  await new Promise((resolve) => setTimeout(resolve, SETTLE_MS));
+  await writing;
+  if (!hasValue && shownVersion === undefined) return;
   if (key !== highlightedKey() || !isNewer(version, shownVersion)) return;
   if (!isEdited()) return void open(key);
   const status = detail.querySelector("[role=status]");
@@ -99,14 +104,15 @@ async function open(key, message) {
   detail.replaceChildren(el("h3.mono.key-name", keyText(key)), el("p.muted.small", { role: "status" }, "Reading…"));
   const hasReplicas = isOperator && !document.body.classList.contains("store");
   const where = hasReplicas && call("GET", `/admin/where?${new URLSearchParams({ key })}`).catch(() => undefined);
+  const context = Promise.all([where, collectionNote(key)]);
   try {
     const entry = await (viewer.readOnly ? getByPath(key, level()) : run({ op: "get", key, consistency: level() }));
-    const replicas = await where;
-    if (isCurrent()) show({ ...entry, key }, replicas, message);
+    const [replicas, note] = await context;
+    if (isCurrent()) show({ ...entry, key }, { replicas, note }, message);
   } catch (error) {
-    const replicas = await where;
-    const words = error.code === "NOT_FOUND" ? "This key has no value." : wordsOf(error);
-    if (isCurrent()) show({ key }, replicas, words);
+    const [replicas, note] = await context;
+    const words = error.code === "NOT_FOUND" ? `This key has no value. ${message ?? ""}`.trim() : wordsOf(error);
+    if (isCurrent()) show({ key }, { replicas, note }, words);
   }
 }
 
@@ -114,7 +120,7 @@ async function open(key, message) {
  * @typedef {string | { base64: string }} Value
  * @param {{ key: string, value?: Value, version?: string, stale?: boolean, ttlMs?: number }} entry
  */
-function show({ key, value, version, stale, ttlMs }, where, message) {
+function show({ key, value, version, stale, ttlMs }, { replicas, note }, message) {
   const isBinary = value !== undefined && typeof value !== "string";
   const stored = isBinary ? value.base64 : (value ?? "");
   const text = el("textarea.mono", { id: "value", rows: 6, spellcheck: false, value: stored });
@@ -124,7 +130,7 @@ function show({ key, value, version, stale, ttlMs }, where, message) {
   shownVersion = version;
   const edited = () => withLineEnds(stored, text.value);
   isEdited = () => edited() !== stored;
-  const write = (operation) => void changed({ ...operation, key }, result);
+  const write = (operation) => void changed({ ...operation, key }, result, value);
   const condition = version === undefined ? { ifAbsent: true } : { ifVersion: version };
   const save = () => {
     const next = isBinary ? { base64: text.value } : edited();
@@ -143,7 +149,9 @@ function show({ key, value, version, stale, ttlMs }, where, message) {
   const expiry = lifetimeOf("expiry", ttlMs);
   expiry.addEventListener("change", () => {
     const chosen = LIFETIMES.find(([name]) => name === expiry.value);
-    if (chosen) write({ op: "expire", ttlMs: chosen[1] });
+    // A success replaces this form. Otherwise the list returns to what is stored.
+    if (chosen)
+      void changed({ op: "expire", ttlMs: chosen[1], key }, result, value).then(() => (expiry.selectedIndex = 0));
   });
   const json = isBinary ? undefined : jsonOf(stored);
   const editButton = el("button.change", { onclick: editJson }, "Edit");
@@ -155,6 +163,7 @@ function show({ key, value, version, stale, ttlMs }, where, message) {
   detail.replaceChildren(
     el("h3.mono.key-name", keyText(key)),
     el("p.muted.small", version === undefined ? "No version" : factsOf({ stored, isBinary, version, stale, json })),
+    ...(note ? [note] : []),
     ...(json ? [json] : [label, text]),
     ...(version === undefined ? [] : [el("label", { for: "expiry" }, "Expires"), expiry]),
     el(
@@ -164,7 +173,7 @@ function show({ key, value, version, stale, ttlMs }, where, message) {
       json ? editButton : saveButton,
     ),
     result,
-    ...(where ? replicasOf(where) : []),
+    ...(replicas ? replicasOf(replicas) : []),
   );
 }
 
@@ -183,18 +192,23 @@ function factsOf({ stored, isBinary, version, stale, json }) {
     .join(" · ");
 }
 
-async function changed(operation, result) {
+/** @param [shown] The value on which the change is based. */
+function changed(operation, result, shown) {
+  return (writing = store(operation, result, shown));
+}
+
+async function store(operation, result, shown) {
   result.className = "small";
   result.textContent = "Storing…";
   try {
-    const { version } = await run({ ...operation, consistency: writeLevel() });
-    shownVersion = version; // so that the notification of this change does not open the key again
-    await open(operation.key, `Done: version ${version}.`);
+    const done = await writeKey({ ...operation, consistency: writeLevel() }, shown);
+    if (!done) return put(result, "Nothing was changed.");
+    await open(operation.key, done);
     if (operation.op !== "expire") keep(operation.key, operation.op === "put");
   } catch (error) {
     result.className = "small bad-text";
     result.textContent =
-      error.code === "CONDITION_FAILED"
+      error.code === "CONDITION_FAILED" && error.index === undefined
         ? `Changed meanwhile${error.version ? ` (version ${error.version})` : ""}: read again first.`
         : wordsOf(error);
   }
