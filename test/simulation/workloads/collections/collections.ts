@@ -53,7 +53,7 @@ export class CollectionUsers implements Application {
 async function live(world: World, clients: readonly KvClient[], random: Random): Promise<void> {
   const version = chance(random, 0.25) ? 1 : 0;
   const instances = clients.map((kv) => instanceOf(allowStalls(kv), version));
-  const tally = { calls: 0, refusals: 0, unknown: 0, list: 0, iterate: 0, count: 0, all: 0 };
+  const tally = { calls: 0, refusals: 0, unknown: 0, list: 0, iterate: 0, count: 0, all: 0, "count all": 0 };
   const around = { world, table: await openTable(), instances, tally };
   const first = between(random, 0, TENANTS.length - 2);
   const tenants = TENANTS.slice(first, first + 2).map((name) => new Tenant(around, name));

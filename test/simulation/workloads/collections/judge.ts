@@ -4,6 +4,7 @@
 // records. A program with an unknown outcome runs whole or not at all, and a record that is due may
 // expire between any two. A query may have seen any state on the way of such an order. If its range
 // is the same in all of them, its answer must be SQLite's. Otherwise the promises of `list` apply.
+// The writes that one client has queued for a record keep their order.
 import { isDeepStrictEqual } from "node:util";
 import type { Answer } from "./library-calls.ts";
 import type { Program, Query } from "./programs.ts";
@@ -41,10 +42,8 @@ export interface Verdict {
 }
 
 interface State {
-  /** No program is left. */
-  readonly isSettled: boolean;
-  /** For each query. */
-  readonly ranges: readonly (readonly Row[])[];
+  /** For each query that may have seen it. */
+  readonly ranges: readonly (readonly Row[] | undefined)[];
   readonly duplicates: readonly string[];
 }
 
@@ -58,11 +57,12 @@ export function judge(table: SqliteTable, round: Round): Verdict {
   if (round.enforcesCodes === true && states.every((state) => state.duplicates.length > 0))
     throw violation("a ready unique index has duplicates");
   const exact: Query[] = [];
-  for (const [number, { query, answer, isConcurrent }] of round.answered.entries()) {
-    const ranges = states.filter(({ isSettled }) => isSettled || isConcurrent).map((state) => state.ranges[number]!);
+  for (const [number, { query, answer }] of round.answered.entries()) {
+    const ranges = states.map((state) => state.ranges[number]).filter((range) => range !== undefined);
     const wrong = wrongIn(query, answer, ranges);
     if (wrong !== undefined) throw violation(`${JSON.stringify(query)} ${wrong}: ${JSON.stringify(answer)}`);
-    if (ranges.every((range) => range.length > 0 && isDeepStrictEqual(range, ranges[0]))) exact.push(query);
+    if (ranges.every((range) => range.length > (query.offset ?? 0) && isDeepStrictEqual(range, ranges[0])))
+      exact.push(query);
   }
   return { duplicates, exact };
 }
@@ -78,6 +78,7 @@ function possibleStates(table: SqliteTable, round: Round): State[] {
     const isSettled = left.length === 0;
     const ways = [isSettled && areStored(rows, round.after)];
     for (const next of left) {
+      if (isQueued(next) && next !== left.find(isQueued)) continue;
       const others = left.filter((other) => other !== next);
       if (!next.results) ways.push(leadsToEnd(others));
       for (const enforced of enforcements(round, next))
@@ -89,8 +90,10 @@ function possibleStates(table: SqliteTable, round: Round): State[] {
     const isPossible = ways.includes(true);
     visited.set(key, isPossible);
     if (isPossible) {
-      const ranges = round.answered.map(({ query }) => table.range(query));
-      states.push({ isSettled, ranges, duplicates: table.duplicates() });
+      const ranges = round.answered.map(({ query, isConcurrent }) =>
+        isSettled || isConcurrent ? table.range(query) : undefined,
+      );
+      states.push({ ranges, duplicates: table.duplicates() });
     }
     return isPossible;
   };
@@ -99,6 +102,10 @@ function possibleStates(table: SqliteTable, round: Round): State[] {
     leadsToEnd(round.executed);
   });
   return states;
+}
+
+function isQueued({ program, results }: Executed): boolean {
+  return program.runs === "queued" && results !== undefined;
 }
 
 /** The possible answers to whether each call would be refused for a duplicate code. */
@@ -111,6 +118,7 @@ function enforcements({ enforcesCodes }: Round, { program: { calls }, results }:
 function agrees(table: SqliteTable, { period }: Round, executed: Executed, enforced: readonly boolean[]): boolean {
   const { release, calls } = executed.program;
   const wanted = calls.map((call, at) => table.execute(call, { release, period, enforcesCodes: enforced[at]! }));
+  table.expire(period);
   return isDeepStrictEqual(executed.results ?? wanted, wanted);
 }
 
@@ -125,26 +133,43 @@ function areStored(rows: readonly Row[], stored: readonly Row[]): boolean {
 
 /** @param ranges SQLite's answer in each state that the query may have seen. */
 function wrongIn(query: Query, answer: Answer, ranges: readonly (readonly Row[])[]): string | undefined {
-  const placeOf = ({ record }: Row): string => JSON.stringify(query.sort.map((field) => record[field]));
-  const places = new Set(ranges.flat().map(placeOf)).size;
-  const keepsPlace = (row: Row): boolean => ranges.every((range) => range.map(placeOf).includes(placeOf(row)));
-  const steady: unknown[] = ranges[0]!.filter(keepsPlace).map(({ id }) => id);
+  const { offset = 0 } = query;
+  const occupied = ranges.map((range) => range.map((row) => placesIn(query, row)));
+  const places = new Set(occupied.flat().map(String)).size;
+  const isKept = (place: string): boolean => occupied.every((range) => range.flat().includes(place));
+  const steady: unknown[] = ranges[0]!.filter((row) => placesIn(query, row).some(isKept)).map(({ id }) => id);
   const count = typeof answer === "number" ? answer : answer.flat().length;
-  if (count < steady.length || count > places) return `should have ${steady.length} to ${places} records`;
+  const [least, most] = [Math.max(0, steady.length - offset), Math.max(0, places - offset)];
+  if (count < least || count > most) return `should have ${least} to ${most} records`;
   if (typeof answer === "number") return undefined;
 
   const matching = new Set(ranges.flat().map(({ record }) => shown(query.release, record)));
   if (answer.flat().some((item) => !matching.has(shown(query.release, item)))) return "has an item that never matched";
   const pages = answer.map((items) => items.map(({ id }) => id));
   const listed = pages.flat().filter((id) => steady.includes(id));
-  if (!isDeepStrictEqual(listed, steady)) return `should have ${JSON.stringify(steady)}, once and in this order`;
+  // The offset may also have counted records that have moved.
+  const skipped = steady.length - listed.length;
+  const skippedMin = Math.min(steady.length, offset - (places - steady.length));
+  if (skipped < skippedMin || skipped > offset || !isDeepStrictEqual(listed, steady.slice(skipped)))
+    return `should have ${JSON.stringify(steady)} from the offset on, once and in this order`;
   if (pages.some((ids) => new Set(ids).size < ids.length)) return "has a record twice on one page";
   if (query.kind !== "list") return undefined;
 
   const last = pages.pop()!;
   if (last.length > query.limit || pages.some((ids) => ids.length !== query.limit)) return "has a wrong page size";
-  if (pages.length > 0 && last.length === 0 && count === places) return "has a next without a further record";
+  if (pages.length > 0 && last.length === 0 && count === most) return "has a next without a further record";
   return undefined;
+}
+
+/** Its position in each of the query's groups that has it. */
+function placesIn({ where, sort }: Query, { record }: Row): string[] {
+  let places = [sort.map((field) => record[field])];
+  for (const [field, wanted] of Object.entries(where)) {
+    const values = [record[field]].flat();
+    const groups = [wanted].flat().filter((value) => (values.length > 0 ? values.includes(value) : value === null));
+    places = places.flatMap((place) => [...new Set(groups)].map((group) => [...place, group]));
+  }
+  return places.map((place) => JSON.stringify(place));
 }
 
 function described({ before, executed, after, period, enforcesCodes }: Round): string {

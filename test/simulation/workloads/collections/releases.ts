@@ -41,7 +41,7 @@ export function instanceOf(kv: KvClient, version = 0): Instance {
       unique: { title, code: ["codes"] },
       indexes: {
         main: { by: ["owner"], sort: [{ field: "rank", default: DEFAULT_RANK }, "title"] },
-        tag: { by: ["tags"], sort: ["owner"] },
+        tag: { by: ["tags", "open"], sort: [{ field: "owner", ignoreCase: true }] },
       },
       version,
     }),

@@ -3,7 +3,7 @@
 import { hash } from "node:crypto";
 import type { Database, PreparedStatement, SqlValue } from "@sqlite.org/sqlite-wasm";
 import type { Fields } from "../../../../shared/json.ts";
-import { type Call, LONGEST_UNCUT, type Query, type Write } from "./programs.ts";
+import { BAD_REQUEST, type Call, LONGEST_UNCUT, type Query, type Upsert, type Write } from "./programs.ts";
 import { DEFAULT_RANK, type Release, shown } from "./releases.ts";
 
 /** In ms since 1970. */
@@ -42,8 +42,10 @@ const SCHEMA = `
     where id = new.id and not exists (select 1 from json_each(old.codes) where value = d.value);
   end`;
 const INDEX_BY_CONSTRAINT = { "issues.id": "id", "issues.owner": "title", code: "code" };
-const HAS_TAG =
-  "(exists (select 1 from json_each(tags) where value is ?1) or ?1 is null and ifnull(tags, '[]') = '[]')";
+/** A record without tags is in the group of null. */
+const HAS_TAG = "exists (select 1 from json_each(ifnull(nullif(tags, '[]'), '[null]')) where value is wanted.value)";
+/** The only index that sorts by the owner ignores case. */
+const SORTED_AS: Readonly<Record<string, string>> = { title: "sorted", owner: "owner collate nocase" };
 
 let opened: Promise<SqliteTable> | undefined;
 
@@ -84,6 +86,11 @@ export class SqliteTable {
     return this.#run("delete from issues where id = ? returning id", [id]).length > 0;
   }
 
+  /** Deletes the rows that have expired for certain. */
+  expire({ earliest }: Period): void {
+    this.#run("delete from issues where latest < ?", [earliest]);
+  }
+
   rows(): Row[] {
     return this.#select("true order by id");
   }
@@ -93,19 +100,31 @@ export class SqliteTable {
     return this.#select("id in (select id from duplicates)").map(({ id }) => id);
   }
 
-  /** The whole range, without pages. */
-  range({ where, sort, bounds: { from, to }, reverse }: Query): Row[] {
-    const columns = sort.map((field) => (field === "title" ? "sorted" : field));
-    const conditions = Object.keys(where).map((field) => (field === "tags" ? HAS_TAG : `${field} is ?1`));
-    conditions.push(`(?2 is null or ${columns[0]} >= ?2)`, `(?3 is null or ${columns[0]} < ?3)`);
+  /** The whole range, without pages or offset. */
+  range({ where, sort, bounds: { from, to }, startsWith, except = ["id", null], reverse }: Query): Row[] {
+    const columns = sort.map((field) => SORTED_AS[field] ?? field);
+    const text = sort[0] === "title" ? "title" : columns[0];
+    const groups = Object.keys(where).map((field) => {
+      const matches = field === "tags" ? HAS_TAG : `${field} is wanted.value`;
+      return `exists (select 1 from json_each(?1, '$.${field}') wanted where ${matches})`;
+    });
+    const conditions = [
+      ...groups,
+      `(?2 is null or ${columns[0]} >= ?2)`,
+      `(?3 is null or ${columns[0]} < ?3)`,
+      `(?4 is null or substr(${text}, 1, length(?4)) = ?4)`,
+      `${except[0]} is not ?5`,
+    ];
     const order = columns.map((column) => `${column} ${reverse ? "desc" : "asc"}`);
-    return this.#select(`${conditions.join(" and ")} order by ${order.join()}`, [Object.values(where)[0], from, to]);
+    const values = [JSON.stringify(where), from, to, startsWith, except[1]];
+    return this.#select(`${conditions.join(" and ")} order by ${order.join()}`, values);
   }
 
   /** @returns the result or the refusal, in the form of library-calls.ts */
   execute(call: Call, circumstances: Circumstances): string {
     const { release } = circumstances;
     if (call.kind === "find") return shown(release, this.#find(call.index, call.where)[0]?.record);
+    if (call.kind === "upsert") return this.#upsert(call, circumstances);
     if (call.kind === "delete") return `found: ${this.delete(call.id)}`;
     try {
       if ("fields" in call) this.#write(call, circumstances);
@@ -115,6 +134,17 @@ export class SqliteTable {
       return `duplicate ${violated[1]}`;
     }
     return shown(release, this.#select("id = ?", [call.id])[0]?.record);
+  }
+
+  #upsert({ index, where, update, ...insert }: Upsert, circumstances: Circumstances): string {
+    const findsInsert = this.tentatively(() => {
+      this.#run("delete from issues");
+      this.#write({ ...insert, kind: "insert" }, circumstances);
+      return this.#find(index, where).length > 0;
+    });
+    if (!findsInsert) return BAD_REQUEST;
+    const [found] = this.#find(index, where);
+    return this.execute(found ? { ...insert, ...update, id: found.id } : { ...insert, kind: "insert" }, circumstances);
   }
 
   #find(index: string, where: Fields): Row[] {

@@ -1,5 +1,6 @@
 // Stalls one call of a collection between two of its requests, for any time and without a timeout.
 // A call passes its `signal` on to each request, which tells them from those of other calls.
+import type { Atomic } from "../../../../shared/client/atomic.ts";
 import type { KvClient } from "../../../../shared/client/client.ts";
 import { replace } from "../../world/virtual-time.ts";
 import type { Limits } from "./library-calls.ts";
@@ -7,7 +8,7 @@ import type { Limits } from "./library-calls.ts";
 const READS = ["get", "getMany", "scanPage", "count"] as const;
 
 /** That of a `get` ends with its key. */
-type Point = `${"before" | "after"} ${(typeof READS)[number]}${string}`;
+type Point = `${"before" | "after"} ${(typeof READS)[number]}${string}` | "before commit";
 
 const hooks = new WeakMap<AbortSignal, (point: Point) => Promise<unknown> | undefined>();
 
@@ -27,7 +28,19 @@ export function allowStalls(kv: KvClient): KvClient {
     };
     replace(kv, { [name]: stalled });
   }
+  const atomic = kv.atomic.bind(kv);
+  replace(kv, { atomic: () => withStall(atomic()) });
   return kv;
+}
+
+function withStall(atomic: Atomic): Atomic {
+  const commit = atomic.commit.bind(atomic);
+  const stalled: typeof commit = (options) => {
+    const meanwhile = options?.signal && hooks.get(options.signal)?.("before commit");
+    return meanwhile ? meanwhile.then(() => commit(options)) : commit(options);
+  };
+  replace(atomic, { commit: stalled });
+  return atomic;
 }
 
 /**

@@ -7,10 +7,11 @@ import { fieldsIn } from "../../../../shared/json.ts";
 import { between, chance, pick, type Random } from "../../world/random.ts";
 import type { World } from "../../world/world.ts";
 import { sleep } from "../application.ts";
-import type { Deploy } from "./deploys.ts";
+import type { Deploy, Expectations } from "./deploys.ts";
 import { type Answered, type Executed, judge } from "./judge.ts";
 import { asResult, insist, isMishap, type Limits, runProgram, runQuery } from "./library-calls.ts";
-import { type Call, isWrite, type Program, Programs, type Query } from "./programs.ts";
+import { runLoad } from "./loads.ts";
+import { BAD_REQUEST, type Call, isWrite, type Program, Programs, type Query } from "./programs.ts";
 import { type Instance, NAME, type Records, type Release, RELEASES } from "./releases.ts";
 import { cutOf, type Row, type SqliteTable } from "./sqlite-table.ts";
 import { stall } from "./stalls.ts";
@@ -54,8 +55,8 @@ export class Tenant {
   async work(deploy: Deploy, rounds: number): Promise<void> {
     this.duplicates.clear();
     for (let round = 0; round < rounds; round++) {
-      const length = between(this.#random, 1, 3);
-      const programs = Array.from({ length }, () => this.#programs.program(this.#release(deploy)));
+      const taken = this.#rows.map(({ id }) => id);
+      const programs = this.#programs.round(() => this.#release(deploy), taken);
       await this.#round(deploy, programs);
       await sleep(this.#random() * 50);
     }
@@ -87,7 +88,10 @@ export class Tenant {
   async #round(deploy: Deploy, programs: readonly Program[]): Promise<void> {
     const { table, tally } = this.#around;
     const earliest = Date.now() - BEHIND_MS_MAX;
-    const running = Promise.all(programs.map((program) => this.#execute(deploy, program)));
+    const queuing = this.#instance();
+    const running = Promise.all(
+      programs.map((program) => this.#execute(deploy, program, program.runs === "queued" ? queuing : this.#instance())),
+    );
     const [outcomes, ...beside] = await Promise.all([running, this.#ask(deploy, running), this.#ask(deploy, running)]);
     const later = await Promise.all([this.#ask(deploy), this.#ask(deploy)]);
     const after = await insist(() => this.#stored());
@@ -104,27 +108,34 @@ export class Tenant {
     for (const id of duplicates) this.duplicates.add(id);
     for (const { kind } of exact) tally[kind]++;
     for (const result of executed.flatMap(({ results }) => results ?? []))
-      tally[result.startsWith("duplicate") ? "refusals" : "calls"]++;
+      if (result !== BAD_REQUEST) tally[result.startsWith("duplicate") ? "refusals" : "calls"]++;
   }
 
-  /** @returns nothing if it has failed */
-  async #execute(deploy: Deploy, program: Program): Promise<Executed[]> {
+  /** @returns nothing for calls that have failed */
+  async #execute(deploy: Deploy, program: Program, instance: Instance): Promise<Executed[]> {
     const { release, calls } = program;
-    const instance = this.#instance();
-    const records = this.#records(instance, release);
-    const results = await runProgram(instance.kv, records, program, this.#limits(deploy)).catch(asResult);
-    const needsCodes = calls.some((call) => isWrite(call) || (call.kind === "find" && call.index === "code"));
-    const refusals: ErrorCode[] = [];
-    if (deploy.during[release] !== "ready") {
-      if (release === "new" && needsCodes) refusals.push("NOT_READY");
-      if (release === "old" && deploy.during.outdates && calls.some(isWrite)) refusals.push("OUTDATED");
-    }
-    this.#expect(program, results, refusals, refusals.length > 0 && deploy.during[release] === "absent");
-    if (!(results instanceof KvError)) return [{ program, results }];
-    if (results.outcome === "failed") return [];
+    const { result, executed } = await this.#run(deploy, program, instance);
+    // A malformed call may be refused before the definition is read.
+    const valid = calls.filter((_, at) => executed[0]?.results?.[at] !== BAD_REQUEST);
+    const mustFail = deploy.during[release] === "absent" && refusalsOf(deploy.during, release, valid).length > 0;
+    this.#expect(program, result, refusalsOf(deploy.during, release, calls), mustFail);
+    if (executed.every(({ results }) => results)) return executed;
     this.#around.tally.unknown++;
     await insist(() => this.#barrier(instance));
-    return [{ program, results: undefined }];
+    return executed;
+  }
+
+  async #run(deploy: Deploy, program: Program, instance: Instance): Promise<{ result: unknown; executed: Executed[] }> {
+    const records = this.#records(instance, program.release);
+    // A write with limits of its own cannot share a commit.
+    const limits = program.runs === "queued" && chance(this.#random, 0.7) ? {} : this.#limits(deploy);
+    if (program.runs === "insertMany") {
+      const { error, inserts } = await runLoad(records, program, limits, this.#random);
+      return { result: error ?? inserts.map(({ results }) => results), executed: inserts };
+    }
+    const result = await runProgram(instance.kv, records, program, limits).catch(asResult);
+    if (!(result instanceof KvError)) return { result, executed: [{ program, results: result }] };
+    return { result, executed: result.outcome === "failed" ? [] : [{ program, results: undefined }] };
   }
 
   /** @param programs Those that run beside it. @returns nothing if it has failed */
@@ -133,11 +144,12 @@ export class Tenant {
     const query = this.#programs.query(this.#release(deploy));
     const point = chance(random, 0.7) ? "after scanPage" : between(random, 2, 12);
     const limits = programs && chance(random, 0.7) ? stall(point, () => programs) : this.#limits(deploy);
-    const answer = await runQuery(this.#records(this.#instance(), query.release), query, limits).catch(asResult);
-    const status = query.kind === "all" ? "ready" : deploy.during[query.release];
+    const instance = this.#instance();
+    const answer = await runQuery(instance.kv, this.#records(instance, query.release), query, limits).catch(asResult);
+    const status = query.index === "" ? "ready" : deploy.during[query.release];
     const refusals: ErrorCode[] = status === "ready" ? [] : ["NOT_READY", "CURSOR_EXPIRED"];
     const hasLongBound = Object.values(query.bounds).some((bound) => cutOf(bound) !== undefined);
-    if (hasLongBound) refusals.push("TOO_LARGE");
+    if (hasLongBound || cutOf(query.startsWith) !== undefined) refusals.push("TOO_LARGE");
     this.#expect(query, answer, refusals, hasLongBound || status === "absent");
     return answer instanceof KvError ? [] : [{ query, answer, isConcurrent: programs !== undefined }];
   }
@@ -195,4 +207,11 @@ export class Tenant {
   #records(instance: Instance, release: Release): Records {
     return this.name === undefined ? instance[release] : instance[release].tenant(this.name);
   }
+}
+
+/** Those that an unfinished deploy explains. */
+function refusalsOf(during: Expectations, release: Release, calls: readonly Call[]): ErrorCode[] {
+  if (during[release] === "ready") return [];
+  if (release === "old") return during.outdates && calls.some(isWrite) ? ["OUTDATED"] : [];
+  return calls.some((call) => isWrite(call) || (call.kind === "find" && call.index === "code")) ? ["NOT_READY"] : [];
 }
