@@ -1,4 +1,5 @@
-// W7: random histories in which the data directories of all nodes are copied, and put back later.
+// W7, W12: random histories in which the data directories of all nodes are copied, and put back
+// later. That of an only copy is also copied while it runs.
 // A client, a live copy and a watch keep running, and a second watcher resumes from a saved cursor.
 import fc from "fast-check";
 import { expect, test } from "vitest";
@@ -17,7 +18,9 @@ import { simulateSlots } from "./mutants/switches.ts";
 
 type State = Record<string, string>;
 const STEPS = ["put a", "put b", "delete a", "restart", "copy", "put back", "save cursor", "check"] as const;
-type Step = (typeof STEPS)[number];
+const ONLY_COPY_STEPS = [...STEPS, "snapshot", "commit", "read-only commit"] as const;
+type Step = (typeof ONLY_COPY_STEPS)[number];
+type Topology = "three nodes" | "one node" | "embedded";
 
 /** A client ignores a lower epoch for three seconds, and then backs off for up to one. */
 const RECOVERY_MS = 8_000;
@@ -57,11 +60,20 @@ class History {
     const [verb, key = ""] = step.split(" ");
     if (step === "restart") this.#whileStopped(() => {});
     else if (step === "copy") this.#whileStopped(() => this.#copy());
+    else if (step === "snapshot") this.#copy();
+    else if (step === "commit") await this.#commit();
+    else if (step === "read-only commit") await this.#kv.atomic().check("absent", null).commit();
     else if (step === "put back") this.#whileStopped(() => this.#putBack());
     else if (step === "save cursor") this.#saved = { ...(await this.#catchUp({})), mayExpire: false };
     else if (verb === "put") await this.#kv.put(key, (this.#state[key] = String(++this.#values)));
     else if (verb === "delete") await this.#kv.delete(key).then(() => delete this.#state[key]);
     await sleep(100); // a write is not sent on a connection that is about to be reported as lost
+  }
+
+  async #commit(): Promise<void> {
+    const value = String(++this.#values);
+    await this.#kv.atomic().put("a", value).put("c", value).commit();
+    Object.assign(this.#state, { a: value, c: value });
   }
 
   #whileStopped(change: () => void): void {
@@ -113,13 +125,18 @@ function apply(state: State, { key, value }: Change): void {
   else state[key] = String(value);
 }
 
-async function play(steps: readonly Step[], without: readonly string[] = []): Promise<void> {
+async function play(
+  steps: readonly Step[],
+  without: readonly string[] = [],
+  topology: Topology = "three nodes",
+): Promise<void> {
   simulateSlots(4);
-  const world = new World(1, { disabledRules: new Set(without) });
+  const world = new World(1, { disabledRules: new Set(without), alone: topology === "embedded" });
+  const ports = topology === "three nodes" ? [5001, 5002, 5003] : [5001];
   world.disks.canBeCopied = true;
-  for (const port of [5001, 5002, 5003]) world.addNode(`127.0.0.1:${port}`);
+  for (const port of ports) world.addNode(`127.0.0.1:${port}`);
   world.startCoordinator();
-  addMembers(world, 3);
+  addMembers(world, ports.length);
   const undo = installVirtualTime(world.timers, world.random);
   try {
     let isOver = false;
@@ -138,6 +155,19 @@ test("W7: watchers end with the cluster's state, and a cursor only expires if it
     { numRuns: LONG ? 60 : 20 },
   );
 });
+
+test.each(["one node", "embedded"] as const)(
+  "W12: the same holds for a snapshot of a running store: %s",
+  async (topology) => {
+    const some = fc.array(fc.constantFrom(...ONLY_COPY_STEPS), { maxLength: 5, size: "max" });
+    const histories = fc.tuple(some, some, some).map(([a, b, c]): Step[] => [...a, "snapshot", ...b, "put back", ...c]);
+    const holds = (without: readonly string[]) =>
+      fc.asyncProperty(histories, (steps) => play(steps, without, topology));
+    await fc.assert(holds([]), { numRuns: LONG ? 100 : 15 });
+    const { errorInstance } = await fc.check(holds(["W12"]), { numRuns: 200, endOnFailure: true });
+    expect(String(errorInstance)).toMatch(/the live copy|the running watch|the resumed watch/);
+  },
+);
 
 test("without W7, a version that is given out twice hides a change", async () => {
   const steps: Step[] = ["copy", "put a", "save cursor", "check", "put back", "put a"];
