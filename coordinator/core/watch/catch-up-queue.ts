@@ -7,6 +7,7 @@
 // The waiting watchers of a prefix share a catch-up. So do many prefixes of one connection that are
 // spread over all slots, because each alone would have the nodes search every slot.
 import { type Coroutine, run, sleep, wait } from "../coroutine.ts";
+import type { KvError } from "../../../shared/errors.ts";
 import { compare, type Version, ZERO } from "../../../shared/model/record.ts";
 import { SetQueue } from "../../../shared/set-queue.ts";
 import type { Leader } from "../leader.ts";
@@ -48,14 +49,15 @@ export class CatchUpQueue {
   #isWorking = false;
   #backingOff = 0;
 
-  /** @param finished Called when a watcher has got all keys of its catch-up. */
-  constructor(leader: Leader, lines: ChangeLines, finished: (watcher: Watcher) => void) {
+  /** @param finished Called when a watcher has got all keys of its catch-up, or gives up. */
+  constructor(leader: Leader, lines: ChangeLines, finished: (watcher: Watcher, error?: KvError) => void) {
     this.#finished = finished;
     this.#host = {
       leader,
       lines,
       permits: new Permits(PERMITS),
       interrupted: (watcher) => this.add(watcher),
+      failed: finished,
       backOff: () => this.#backOff(),
     };
   }

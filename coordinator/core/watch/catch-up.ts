@@ -4,8 +4,10 @@
 //
 // A slot that cannot be listed does not block the others: it is retried in the next round,
 // together with its neighbours that failed too. Nor does a slow watcher: it leaves the catch-up,
-// and takes along what is left to list (W10).
+// and takes along what is left to list (W10). Only a one-off backup does not wait for ever.
 import { all, type Coroutine, Future, wait } from "../coroutine.ts";
+import { KvError } from "../../../shared/errors.ts";
+import type { Refusal } from "../../../shared/protocol/node-messages.ts";
 import { partitionKeyOf, PARTITIONED_SEED_MIN, slotOf } from "../../../shared/model/hash.ts";
 import { DEADLINE_MS_DEFAULT, DEADLINE_MS_MAX, PAGE_KEYS_UNDER_LOAD, SLOTS } from "../../../shared/limits.ts";
 import { compare, type NodeId, type Version, ZERO } from "../../../shared/model/record.ts";
@@ -25,6 +27,8 @@ const READS_AT_ONCE = 64;
 const PERMIT_BYTES = 128 * 1024;
 /** For the listing of many slots. */
 const WINDOW_PERMITS = 64;
+/** A one-off backup fails if the slots that are left have not become fewer for so long. */
+const STUCK_MS_MAX = 60_000;
 
 export interface CatchUpHost {
   readonly leader: Leader;
@@ -32,6 +36,8 @@ export interface CatchUpHost {
   readonly lines: ChangeLines;
   /** The watcher has left, and needs another catch-up for its `rest`. */
   readonly interrupted: (watcher: Watcher) => void;
+  /** Ends the watch. */
+  readonly failed: (watcher: Watcher, error: KvError) => void;
   /** Waits before slots that could not be listed are tried again. */
   readonly backOff: () => Coroutine<void>;
 }
@@ -69,6 +75,8 @@ export class CatchUp {
   /** How long the read of a key may take. */
   #timeoutMs = DEADLINE_MS_DEFAULT;
   #windows = 0;
+  /** The fewest slots that a round has left, and since when. */
+  #stuck = { slots: Infinity, since: 0 };
 
   /** @param watchers At least one. Either all have a `since`, or none. */
   constructor(host: CatchUpHost, watchers: readonly Watcher[], ranges: readonly Range[]) {
@@ -101,12 +109,37 @@ export class CatchUp {
       while (this.#ranges.length > 0 && this.#isWanted) yield* this.#nextWindow();
       if (this.#later.length === 0 || !this.#isWanted) return;
       [this.#ranges, this.#later] = [this.#later, []];
+      this.#checkProgress();
       // A large value can take longer on a slow network. With a fixed timeout it might never
       // arrive, and the retries would saturate the network.
       this.#timeoutMs = Math.min(2 * this.#timeoutMs, DEADLINE_MS_MAX);
       yield* this.#host.backOff();
       this.#makeUpForMissed();
     }
+  }
+
+  #checkProgress(): void {
+    const { now } = this.#host.leader.epoch.timers;
+    const slots = this.#ranges.reduce((sum, { from, end }) => sum + end - from.slot, 0);
+    if (slots < this.#stuck.slots) this.#stuck = { slots, since: now };
+    if (now - this.#stuck.since < STUCK_MS_MAX) return;
+    const text = `slot ${this.#range.from.slot} could not be read for a minute; see \`status\``;
+    this.#failOneOffs(new KvError("NO_QUORUM", text, { final: true }));
+  }
+
+  #refused(slot: number, refusals: ReadonlyMap<NodeId, Refusal>): void {
+    const { epoch } = this.#host.leader;
+    const { members, quorum } = epoch.slot(slot);
+    for (const [node, { code, message, key }] of refusals) {
+      this.#avoid.add(node);
+      if (code !== "DAMAGED") continue;
+      const intact = members.filter((id) => id !== node && epoch.peers.get(id)?.isDamaged(slot) !== true);
+      if (intact.length < quorum) this.#failOneOffs(new KvError("DAMAGED", message, { key }));
+    }
+  }
+
+  #failOneOffs(error: KvError): void {
+    for (const watcher of this.watchers) if (watcher.outlet.isOneOff) this.#host.failed(watcher, error);
   }
 
   /** Dropped changes are usually listed after the catch-up, but a lost slot never lets it end. */
@@ -137,7 +170,7 @@ export class CatchUp {
     yield* permits.acquire(weight);
     const window = yield* listWindow(leader, { from, width, ...about });
     permits.release(weight);
-    if (window.type === "refused") for (const node of window.refusals.keys()) this.#avoid.add(node);
+    if (window.type === "refused") this.#refused(from.slot, window.refusals);
     if (window.type !== "listed") {
       this.#retry(from);
       return this.#advance({ slot: from.slot + 1 });
@@ -201,6 +234,7 @@ export class CatchUp {
     const states = new Map<string, KeyState[]>();
     outcomes.forEach((outcome, index) => {
       const listed = needed[index] as ListedKey;
+      if (outcome.type === "error" && outcome.error.code === "DAMAGED") this.#failOneOffs(outcome.error);
       if (outcome.type === "error") failedSlots.add(listed.slot);
       else if (this.#since || this.#range.changedSince || outcome.value !== null)
         for (const prefix of this.#prefixesFor(listed)) addTo(states, prefix, { ...outcome, key: listed.key });

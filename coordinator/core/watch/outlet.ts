@@ -70,12 +70,15 @@ export interface OutletRequest {
   readonly kind: "shared" | "single" | "follower";
   /** The same for all shared outlets of one client library, if it has said so. */
   readonly owner?: string | undefined;
+  /** See `ONE_OFF_FOLLOWER`. */
+  readonly isOneOff?: boolean;
 }
 
 export class Outlet {
   readonly client: ClientNumber;
   readonly kind: OutletRequest["kind"];
   readonly owner: string | undefined;
+  readonly isOneOff: boolean;
   readonly app: string | undefined;
   /** By number. */
   readonly watchers = new Map<number, Watcher>();
@@ -86,11 +89,12 @@ export class Outlet {
   /** Watchers that have become live, or have ceased to be, since the last cursor. */
   readonly #unreported = new Set<Watcher>();
 
-  constructor({ client, id, kind, owner }: OutletRequest, clients: WatchClients, now: number) {
+  constructor({ client, id, kind, owner, isOneOff = false }: OutletRequest, clients: WatchClients, now: number) {
     this.client = client;
     this.#id = id;
     this.kind = kind;
     this.owner = owner;
+    this.isOneOff = isOneOff;
     this.app = clients.appOf(client);
     this.#clients = clients;
     this.beatAt = now;

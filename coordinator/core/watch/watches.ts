@@ -13,7 +13,7 @@ import { type Coroutine, Future, gather, run, sleep, wait } from "../coroutine.t
 import { KvError } from "../../../shared/errors.ts";
 import { isJournal } from "../../../shared/model/journal.ts";
 import { LEASE_MS } from "../../../shared/limits.ts";
-import type { FollowerStatus } from "../../../shared/protocol/client-messages.ts";
+import { type FollowerStatus, ONE_OFF_FOLLOWER } from "../../../shared/protocol/client-messages.ts";
 import { cursorCluster, formatCursor, parseCursor, withHistory } from "../../../shared/protocol/cursor.ts";
 import type { RequestOf, RequestOfKind } from "../../../shared/protocol/operations.ts";
 import { compare, equal, highest, originOf, utf8Bytes, type Version, ZERO } from "../../../shared/model/record.ts";
@@ -78,7 +78,9 @@ export class Watches {
     this.leader = leader;
     this.#clients = clients;
     this.#lines = new ChangeLines(leader.epoch);
-    this.#catchUps = new CatchUpQueue(leader, this.#lines, (watcher) => this.#caughtUp(watcher));
+    this.#catchUps = new CatchUpQueue(leader, this.#lines, (watcher, error) =>
+      error ? this.#close(watcher.outlet, error) : this.#caughtUp(watcher),
+    );
   }
 
   countOf(client: ClientNumber): number {
@@ -145,10 +147,11 @@ export class Watches {
     const { id, prefix = "", follower, acknowledges = false } = request;
     const { now } = this.leader.epoch.timers;
     const start = this.#startOf(request);
-    const outlet = new Outlet({ client, id, kind: follower === undefined ? "single" : "follower" }, this.#clients, now);
+    const kind = follower === undefined ? "single" : "follower";
+    const outlet = new Outlet({ client, id, kind, isOneOff: follower === ONE_OFF_FOLLOWER }, this.#clients, now);
     // No number of watches can stop a backup.
     if (follower === undefined) this.#quota.take(outlet.app, { singles: 1, ...useOf(prefix) });
-    else this.#followers.connected(client, { name: follower, acknowledges }, now);
+    else if (!outlet.isOneOff) this.#followers.connected(client, { name: follower, acknowledges }, now);
     this.#open(outlet);
     this.#add(outlet, { watch: SINGLE, prefix }, start);
   }
