@@ -22,6 +22,8 @@ const SAMPLES_MIN = 64;
 const SIGNIFICANT_SAMPLES = 3;
 /** Of an interval that has ended. Each report adds them up. */
 const KEPT_KEYS_MAX = 256;
+/** Each call of a collection reads a copy of its definition, so those would fill the list. */
+const DEFINITION = /:definition~\d\d$/;
 
 export class Traffic {
   /** By the prefix of their application, once it has had traffic. That of other keys is empty. */
@@ -163,7 +165,7 @@ class Sampler {
 
   #sample(key: string): void {
     const { weights } = this.#intervals.at(-1) as Interval;
-    weights.set(key, (weights.get(key) ?? 0) + this.#period);
+    if (!DEFINITION.test(key)) weights.set(key, (weights.get(key) ?? 0) + this.#period);
     const samplesMax = Math.max(SAMPLES_MIN, Math.min(SAMPLES_MAX, SAMPLES_SHARED / this.#all.size));
     if (++this.#samplesAtPeriod >= samplesMax) {
       this.#period *= 2;

@@ -104,3 +104,9 @@ test("a removed application is forgotten", () => {
   traffic.count("shop/b", tableOf("blog/"), MINUTE_MS - 1);
   expect(countsOf(traffic, { hot: 10 })).toEqual(new Map([["shop/b", 1]]));
 });
+
+test("the definition of a collection is counted, but is no hot key", () => {
+  const { traffic } = minuteOf(90, (n) => (n % 3 === 0 ? "shop/users::record:1" : "shop/users:definition~07"));
+  expect([...countsOf(traffic, { hot: 1 })]).toEqual([["shop/users::record:1", 30]]);
+  expect(traffic.report(MINUTE_MS - 1, { prefix: "shop/" }).apps[0]?.[1]).toBe(90);
+});
