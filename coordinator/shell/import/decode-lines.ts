@@ -17,7 +17,7 @@ export interface Line {
 
 /** Magic numbers of binary formats, and what to do with such a file. */
 const NOT_TEXT: readonly (readonly [start: readonly number[], what: string, hint: string])[] = [
-  [[0x1f, 0x8b], "the file is compressed with gzip", "unpack it on the way: zcat backup.gz | ./runtime import -"],
+  [[0x1f, 0x8b], "the file is compressed with gzip", "unpack it on the way: zcat file.gz | ./runtime import -"],
   [
     [0x50, 0x4b, 0x03, 0x04],
     "the file is a spreadsheet or a ZIP archive",
@@ -104,8 +104,15 @@ function decoded(decoder: InstanceType<typeof TextDecoder>, bytes: Uint8Array | 
     return decoder.decode(bytes, { stream: bytes !== undefined });
   } catch {
     const name = decoder.encoding.slice(0, 6).toUpperCase();
-    throw new UsageError(`:${line}: the text is not valid ${name}`, { hint: CONVERT });
+    const invalid = name === "UTF-8" ? line + validLinesIn(bytes) : line;
+    throw new UsageError(`:${invalid}: the text is not valid ${name}`, { hint: CONVERT });
   }
+}
+
+/** Those that end with a carriage return alone. The first bytes may complete a character. */
+function validLinesIn(bytes: Uint8Array | undefined): number {
+  const text = new TextDecoder().decode(bytes).replace(/^\uFFFD+/, "");
+  return text.slice(0, text.indexOf("\uFFFD") + 1).split("\r").length - 1;
 }
 
 /** @param text The beginning of the line or document. */
