@@ -196,6 +196,12 @@ export const LIST_LIMIT_MAX = 500;
 export const LIST_GROUPS_MAX = 1_000;
 /** What `check` and `repair` return. */
 export const COLLECTION_PROBLEMS_MAX = 1_000;
+/** The file of `records import`, which is checked in memory. */
+export const RECORDS_IMPORT_MAX = 1_000_000;
+export const RECORDS_IMPORT_BYTES_MAX = 256 * 1024 * 1024;
+/** The stored records from which it learns types, and their different fields. */
+export const RECORDS_SAMPLE_MAX = 100_000;
+export const RECORDS_FIELDS_MAX = 1_000;
 
 export const SCAN_LIMIT_DEFAULT = 100;
 export const SCAN_LIMIT_MAX: number = 1_000;

@@ -23,7 +23,8 @@ export type CollectionKey = CollectionName &
     | { readonly kind: "record"; readonly tenant: string | undefined; readonly id: string }
   );
 
-const AFTER_NAME = /:(?:(definition~\d\d$)|[^:~]*:(?:record:[^:]+$|\w+\.\d+:.+#$))/s;
+/** An encoded value must follow the index, or a prefix such as `eu:app:v1.2:` would pass for one. */
+const AFTER_NAME = /:(?:(definition~\d\d$)|[^:~]*:(?:record:[^:]+$|\w+\.\d+:(?=[~=]|[-01]#|\w\d*=).+#$))/s;
 const NAME_CHARACTER = /[\w.@+\u0080-\uffff-]/;
 
 export function collectionKeyOf(key: string): CollectionKey | undefined {

@@ -4,6 +4,7 @@
 // keeps them right with a schema that accepts everything. Nothing here changes a definition.
 import type { KvClient } from "../../shared/client/client.ts";
 import { checkName } from "../../shared/client/collections/arguments.ts";
+import { declarationOf } from "../../shared/client/collections/declaration.ts";
 import {
   type Definition,
   definitionKey,
@@ -15,16 +16,18 @@ import {
   scopeOf,
   type StoredIndex,
 } from "../../shared/client/collections/format.ts";
+import { Store } from "../../shared/client/collections/store.ts";
 import type { TenantRecords } from "../../shared/client/collections/types.ts";
 import { textOf } from "../../shared/client/collections/views.ts";
 import { firstEntries } from "../../shared/client/collections/walk.ts";
 import type { CommitOptions } from "../../shared/client/options.ts";
 import type { StandardSchema } from "../../shared/client/schema.ts";
 import type { Transaction } from "../../shared/client/transaction.ts";
-import { badRequest, KvError } from "../../shared/errors.ts";
+import { badRequest, isDamaged, KvError } from "../../shared/errors.ts";
 import { type Fields, fieldsIn, isObject, jsonIn } from "../../shared/json.ts";
-import { LIST_LIMIT_DEFAULT } from "../../shared/limits.ts";
+import { LIST_LIMIT_DEFAULT, SCAN_LIMIT_MAX } from "../../shared/limits.ts";
 import { quotedKey } from "../../shared/text.ts";
+import { Conflicts } from "./conflicts.ts";
 import { currentIndexes } from "./definitions.ts";
 import { definitionIn } from "./keys.ts";
 import { fitsNumber } from "./typed-json.ts";
@@ -38,7 +41,7 @@ export type TypedValues = Readonly<Record<string, string>>;
 export interface OpenOptions extends CommitOptions {
   readonly prefix?: string | undefined;
   readonly tenant?: string | undefined;
-  /** Gets each record that a page leaves out, because it is no JSON object with its key's id. */
+  /** Gets each record that a page leaves out, because it is damaged, or lacks its key's id. */
   readonly onInvalid?: ((id: string) => void) | undefined;
 }
 
@@ -91,6 +94,7 @@ export class StoredCollection {
   /** One for each name. Writes maintain all that are stored. */
   readonly indexes: readonly StoredIndex[];
   readonly records: Records;
+  readonly conflicts: Conflicts;
   readonly limits: CommitOptions;
   readonly #client: KvClient;
   readonly #scope: string;
@@ -113,6 +117,8 @@ export class StoredCollection {
       onInvalid: ({ details }: KvError) => onInvalid?.(String(details["id"])),
     } as never);
     this.records = (tenant === undefined ? whole : whole.tenant(tenant)) as unknown as Records;
+    const store = new Store(client, declarationOf(name, { schema: ANYTHING }));
+    this.conflicts = new Conflicts(store, this.#scope, definition.indexes);
   }
 
   async read(id: string): Promise<RecordText | undefined> {
@@ -152,6 +158,32 @@ export class StoredCollection {
   }
 
   /** @throws KvError BAD_REQUEST, NOT_READY */
+  async count(selection: Selection = {}): Promise<number> {
+    if (selection.index === undefined) return await this.records.count(this.limits);
+    const index = this.index(selection.index);
+    if (index.unique) return (await this.page(selection)).items.length;
+    return await this.records.count(
+      index.name,
+      (await this.where(index, selection.values ?? {})) as never,
+      this.limits,
+    );
+  }
+
+  /** The valid records of this tenant, or of all tenants if it has none. */
+  async *examples(): AsyncGenerator<PlainRecord> {
+    for (const prefix of [recordPrefix(this.#scope), rootOf(this.name)]) {
+      let hasRecords = false;
+      let page: Page | undefined;
+      do {
+        page = await this.#scan(prefix, page?.next, SCAN_LIMIT_MAX);
+        hasRecords ||= page.items.length > 0;
+        yield* page.items;
+      } while (page.next !== undefined);
+      if (hasRecords) return;
+    }
+  }
+
+  /** @throws KvError BAD_REQUEST, NOT_READY */
   index(name: string): StoredIndex {
     const index = this.indexes.find((one) => one.name === name);
     if (index?.ready) return index;
@@ -186,21 +218,38 @@ export class StoredCollection {
   }
 
   async #unordered(limit: number, after: string | undefined): Promise<Page> {
-    const scan = { prefix: recordPrefix(this.#scope), values: true, ...this.limits } as const;
     const items: PlainRecord[] = [];
-    let cursor = after;
+    let next = after;
     do {
-      const page = await this.#client.scanPage({ ...scan, cursor, pageKeys: limit - items.length });
-      for (const entry of page.entries) {
-        const at = parseKey(rootOf(this.name), entry.key);
-        if (!at || !("id" in at)) continue;
-        const record = fieldsIn(textOf(entry));
-        if (record["id"] === at.id) items.push(record as PlainRecord);
-        else this.#onInvalid?.(at.id);
-      }
-      ({ cursor } = page);
-    } while (cursor !== undefined && items.length < limit);
-    return { items, next: cursor };
+      const page = await this.#scan(recordPrefix(this.#scope), next, limit - items.length, this.#onInvalid);
+      items.push(...page.items);
+      ({ next } = page);
+    } while (next !== undefined && items.length < limit);
+    return { items, next };
+  }
+
+  async #scan(
+    prefix: string,
+    cursor: string | undefined,
+    pageKeys: number,
+    onInvalid?: (id: string) => void,
+  ): Promise<Page> {
+    const validIn = (key: string, text: string): PlainRecord[] => {
+      const at = parseKey(rootOf(this.name), key);
+      if (!at || !("id" in at)) return [];
+      const record = fieldsIn(text);
+      if (record["id"] === at.id) return [record as PlainRecord];
+      onInvalid?.(at.id);
+      return [];
+    };
+    try {
+      const page = await this.#client.scanPage({ prefix, cursor, pageKeys, values: true, ...this.limits });
+      return { items: page.entries.flatMap((entry) => validIn(entry.key, textOf(entry))), next: page.cursor };
+    } catch (error) {
+      const { key, cursor: next } = isDamaged(error) ? error.details : {};
+      if (typeof key !== "string" || typeof next !== "string") throw error;
+      return { items: validIn(key, ""), next };
+    }
   }
 
   async #atVersion(
