@@ -30,6 +30,8 @@ export type ArgumentKind =
   | "duration"
   | "prefix"
   | "stream"
+  | "collection"
+  | "action"
   | "node"
   | "newnode"
   | "level"
@@ -51,6 +53,8 @@ export interface ArgumentSpec {
   readonly optional?: boolean;
   /** Whether it is variadic; the values are in `Arguments.all`. Only for a first argument. */
   readonly many?: boolean;
+  /** Whether any words may follow it, which are in `Arguments.rest`. Only for a last argument. */
+  readonly rest?: true;
 }
 
 /** Every command has it. */
@@ -79,6 +83,7 @@ export interface Arguments {
   readonly options: Readonly<Record<string, string>>;
   /** Of an argument that can be given several times. */
   readonly all?: readonly string[];
+  readonly rest?: readonly string[];
   /** For `plan addnode …`: the command that is planned. */
   readonly nested?: { readonly command: CommandSpec; readonly args: Arguments };
 }
@@ -117,6 +122,8 @@ export interface CommandSpec {
   readonly forApps?: true;
   /** Whether it may write. Then a lost answer means that the outcome is unknown. */
   readonly writes?: boolean;
+  /** Whether these arguments make an exception to `writes`. */
+  readonly onlyReads?: (args: Arguments) => boolean;
   /** A command that shows the outcome if it is unknown, such as `get apple`. */
   readonly checkWith?: (args: Arguments) => string | undefined;
   /** Whether it is idempotent, so the user can rerun it if the outcome is unknown. */
@@ -225,6 +232,29 @@ export interface StreamAccess {
   ): Promise<number>;
 }
 
+export const RECORD_ACTIONS = [
+  "get",
+  "find",
+  "list",
+  "count",
+  "update",
+  "delete",
+  "check",
+  "repair",
+  "export",
+  "import",
+] as const;
+export type RecordAction = (typeof RECORD_ACTIONS)[number];
+
+export interface RecordsRequest {
+  /** Undefined lists the collections. */
+  readonly name: string | undefined;
+  readonly action: RecordAction;
+  /** Those after the action, as many as it takes. */
+  readonly words: readonly string[];
+  readonly args: Arguments;
+}
+
 /** Where commands go. */
 export interface Connection {
   readonly kind: "leader" | "coordinator" | "node";
@@ -256,6 +286,8 @@ export interface ShellContext {
   readonly isCancelled: boolean;
   readonly files: ShellFiles;
   readonly streams: StreamAccess;
+  /** Runs an action of `records` with the client library. */
+  records(context: ShellContext, request: RecordsRequest): Promise<Reply>;
   /** Connects to a Redis to read its keys. @throws KvError, UsageError */
   openRedis(options: RedisSourceOptions): Promise<RedisSource>;
   /** Reports the progress of a long command, rate-limited. */
@@ -327,7 +359,8 @@ const GROUPS: readonly (readonly [group: CommandGroup, title: string])[] = [
 ];
 
 /** An argument in a usage line: `<key>`, or `[prefix]` if it is optional. */
-export function argumentText({ kind, name, optional, many }: ArgumentSpec): string {
+export function argumentText({ kind, name, optional, many, rest }: ArgumentSpec): string {
+  if (rest) return `[${name} …]`;
   if (many) return `<${name}…>`;
   if (kind === "address" && !optional) return "[host:]<port>";
   if (!optional) return `<${name}>`;

@@ -10,6 +10,7 @@ import {
   familyOf,
   optionText,
   plannable,
+  RECORD_ACTIONS,
   usageLine,
 } from "./command.ts";
 
@@ -90,6 +91,7 @@ function wordsOfKind(kind: ArgumentKind, commands: readonly CommandSpec[]): read
     level: LEVELS,
     command: commandNames(commands.map((command) => ({ ...command, aliases: [] }))),
     change: plannable(commands).map(({ name }) => name),
+    action: RECORD_ACTIONS,
     version: ["absent"],
     copies: ["1", "2", "3"],
   };

@@ -40,6 +40,8 @@ export interface Stage {
   readonly deleted?: number;
   /** The command that does the rest. */
   readonly resumeWith?: string;
+  /** What it has done and what to do next, in its own sentences, and as fields for `--json`. */
+  readonly report?: { readonly text: string; readonly json?: object };
 }
 
 interface FailureContext extends Stage {
@@ -110,12 +112,14 @@ export function describeFailure(error: unknown, context: FailureContext): Failur
     ...(stored > 0 && { outcome: "unknown", keys: stored }),
     ...(isBegun && { outcome: "unknown" }),
     ...(deleted !== undefined && { deleted }),
+    ...context.report?.json,
   };
   const line = failureLine(error, context, status);
   return { line: withoutAppTokens(isBegun || status === 4 ? withRest(line, context) : line), json, status };
 }
 
-function withRest(line: string, { deleted = 0, resumeWith }: Stage): string {
+function withRest(line: string, { deleted = 0, resumeWith, report }: Stage): string {
+  if (report) return `${line.replace(/\.$/, "")}. ${report.text}`;
   if (resumeWith === undefined) return line;
   const done = deleted === 0 ? "" : ` It has deleted at least ${countOf(deleted, "key")}.`;
   return `${line.replace(/\.$/, "")}.${done} For the rest, run \`${resumeWith}\`.`;

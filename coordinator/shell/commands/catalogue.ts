@@ -9,6 +9,7 @@ import { GET, PUT, SCAN, WHERE } from "./data.ts";
 import { DEL } from "./delete.ts";
 import { COMPACT, VERIFY } from "./disks.ts";
 import { EXPORT, IMPORT } from "./import-export.ts";
+import { RECORDS } from "./records.ts";
 import { RESTORE } from "./restore.ts";
 import { RETYPE } from "./retype.ts";
 import { STREAM_ADD, STREAM_READ } from "./stream.ts";
@@ -34,6 +35,7 @@ export const COMMANDS: readonly CommandSpec[] = [
   WATCH,
   STREAM_ADD,
   STREAM_READ,
+  RECORDS,
   EXPORT,
   IMPORT,
   RESTORE,

@@ -1,4 +1,5 @@
-// Gives the shell's commands the library's streams and watches. Each command has its own client.
+// Gives the shell's commands the library's streams, watches and collections. Each command has its
+// own client.
 
 import type { Change, KvClient } from "../../../shared/client/client.ts";
 import { KvError } from "../../../shared/errors.ts";
@@ -20,9 +21,9 @@ export function clientAccess(
   terminal: Pick<ShellStreams, "onInterrupt">,
   isCancelled: () => boolean,
   signal: AbortSignal,
-): Pick<ShellContext, "streams" | "watch"> {
+): Pick<ShellContext, "streams" | "watch" | "records"> {
   const withClient = async <Result>(work: (kv: KvClient) => Promise<Result>): Promise<Result> => {
-    if (!client) throw new KvError("BAD_REQUEST", "this shell has no streams or watches");
+    if (!client) throw new KvError("BAD_REQUEST", "this shell has no streams, watches or records");
     await using kv = await client((await connection.open()).address);
     if (isCancelled()) throw new InterruptedError();
     return await work(kv);
@@ -53,6 +54,10 @@ export function clientAccess(
           await deliver(reader, ({ id, value }) => received(id, value));
           return reader.lastId;
         }),
+    },
+    records: async (context, request) => {
+      const { runRecords } = await import("./records/run.ts"); // other commands start faster without it
+      return await withClient((kv) => runRecords(context, request, kv, { timeoutMs: FAILOVER_MS, signal }));
     },
     watch: (prefix, changed) => withClient((kv) => deliver(kv.watch({ prefix }), (one) => changed(wireChange(one)))),
   };

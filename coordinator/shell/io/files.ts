@@ -144,7 +144,7 @@ function withHome(file: string): string {
   return isInHome ? homedir() + file.slice(1) : file;
 }
 
-const FILE_AT_END = /(?:^\s*(?:import|export|restore|verify|compact)|\s--file)\s+(?!--)(\S*)$/;
+const FILE_AT_END = /(?:^\s*(?:records\s+\S+\s+)?(?:import|export|restore|verify|compact)|\s--file)\s+(?!--)(\S*)$/;
 
 /** Completes a file name. Undefined if none belongs at the end of this line. */
 export async function completeFile(line: string): Promise<Completion | undefined> {

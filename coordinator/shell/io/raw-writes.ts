@@ -14,8 +14,8 @@ import {
   firstDefinitionKey,
   wholeRoot,
 } from "../../records/keys.ts";
-import { quoteWord } from "../parse.ts";
 import { escaped } from "../text.ts";
+import { commandFor } from "./records/action.ts";
 
 /** Keys of other programs may have the same shape, under any number of names. */
 const PROBES_KEPT_MAX = 1_000;
@@ -106,7 +106,8 @@ function isDefinition(value: unknown): boolean {
 }
 
 function warningOf({ kind, name, prefix }: CollectionKey): string {
-  const repair = `./runtime records ${quoteWord(name)} repair${prefix === "" ? "" : ` --prefix ${quoteWord(prefix)}`}`;
   const run = kind === "definition" ? "Call the application's prepare(), and then run" : "Run";
-  return escaped(`Warning: this bypassed the indexes of the collection ${prefix}${name}. ${run} \`${repair}\`.`);
+  return escaped(
+    `Warning: this bypassed the indexes of the collection ${prefix}${name}. ${run} ${commandFor({ name, prefix }, "repair")}.`,
+  );
 }

@@ -18,6 +18,7 @@ import { IMPATIENT, PATIENT } from "../../support/patient.ts";
 import { soon, until } from "../../support/polling.ts";
 import { closeClusters, ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { startProgram } from "../../support/processes/node-process.ts";
+import { ANY, prepared } from "../../shared/client/collections/users.ts";
 
 let cluster: ClusterProcess;
 let kv: KvClient;
@@ -92,6 +93,7 @@ async function writes(prefix: string): Promise<readonly Write[]> {
   const { version } = await kv.put(`${prefix}swap`, "old");
   const backup = path.join(cluster.folder, `${prefix}backup`);
   await backUp(backup, `${prefix}restore`);
+  await prepared({ schema: ANY }, kv.prefix(prefix));
   const one = (name: string, line: string, rest: Omit<Write, "key" | "words">): Write => {
     const key = prefix + name;
     return { key, words: line.split(" ").map((word) => (word === "KEY" ? key : word)), ...rest };
@@ -114,6 +116,11 @@ async function writes(prefix: string): Promise<readonly Write[]> {
       input: JSON.stringify({ key: `${prefix}import`, value: "new" }),
       output: /^Imported 1 key /,
       after: "new",
+    }),
+    one("users::record:1", `records users import - --prefix ${prefix}`, {
+      input: '{"id":"1"}',
+      output: /^Imported 1 record /,
+      after: '{"id":"1"}',
     }),
     one("restore", `restore ${backup} --at now --prefix KEY`, { output: /^Restored 1 key /m, after: "saved" }),
   ];

@@ -72,6 +72,7 @@ function linesFor({ name, args, options = [] }: CommandSpec, probe: string, team
   return [
     [name, ...words, ...flags("values", "force", "no-wait")].join(" "),
     ...(hasPrefix ? [[name, "--prefix", key, ...flags("list", "yes")].join(" ")] : []),
+    ...(name === "records" ? ["records", `records --prefix ${key}`, `records orders --prefix ${key}`] : []),
     ...more,
   ];
 }

@@ -34,6 +34,27 @@ consistency | consistency all | consistency never | consistency quorum
 addnode A | addnode B 127.0.0.1:port --weight 2 | removenode Z --force | setreplica 0 | setreplica many | plan nothing
 stepdown | recover | recover --unsafe | cancel 999 | switch Z | logs A --lines 1 | status Z | clear | nonsense`;
 
+/** The stored definition of a collection, which the shell cannot prepare. */
+const DEFINITION = JSON.stringify({
+  format: 1,
+  minVersion: 0,
+  maxVersion: 0,
+  lastNumber: 2,
+  indexes: [
+    { name: "email", unique: true, by: [{ field: "email" }], sort: [], number: 1, ready: true },
+    { name: "age", unique: false, by: [{ field: "age" }], sort: [], number: 2, ready: true },
+  ],
+});
+
+const RECORDS = `
+import definition.ndjson | records | records --prefix none/ | records missing | records people nonsense
+records people import value.txt | records people import people.ndjson | records people import people.csv
+records people get 1 | records people get 1 --tenant acme | records people find email email=b | records people count
+records people list age age=7 --limit 1 --reverse | records people list age age=7 --after x | records people count age age=7
+records people update 1 '{"email":"b"}' | records people update 1 '{"age":"x"}' | records people update 1 '{"age":"x"}' --yes
+records people export people.ndjson | records people export people.ndjson --force | records people delete 1
+del people::record:2 | records people check | records people repair | del --prefix people: --yes`;
+
 /** These print measurements. */
 const VIEWS = `
 apps | tokens | tokens shop | show | stats | status | status A | nodes | ring | where apple | usage | usage a --limit 1
@@ -53,6 +74,10 @@ export async function useShell({ access }: Cluster): Promise<void> {
   writeFileSync("json.tsv", "key\tvalue\na\t{\\n}\n");
   writeFileSync("path.tsv", "key\tvalue\na\tC:\\new\n");
   writeFileSync("psql.tsv", "key\tvalue\texpires_at\na\t1\t2100-01-01 00:00:00+00\n(1 row)\n");
+  const copies = Array.from({ length: 32 }, (_, copy) => `people:definition~${String(copy).padStart(2, "0")}`);
+  writeFileSync("definition.ndjson", copies.map((key) => JSON.stringify({ key, value: DEFINITION })).join("\n"));
+  writeFileSync("people.ndjson", '{"id":"1","email":"a","age":7}');
+  writeFileSync("people.csv", "id,email,age\n2,b,7\n3,a,7\n");
   const shell = start("runtime", `shell ${access}`);
   async function outputOf(line: string): Promise<string> {
     useShellCommand(line.split(/\s/));
@@ -75,6 +100,7 @@ export async function useShell({ access }: Cluster): Promise<void> {
     await ask(`shell atomic with ${check}`, async () =>
       linesOf(await outputOf(`atomic --json\n${check}\nput fresh 1\nincr n\ndel empty\ncommit`)),
     );
+  for (const line of commandsOf(RECORDS)) await ask(`shell ${line}`, () => documentsOf(line));
   await ask("shell exit", () => {
     useShellCommand(["exit"]);
     shell.child.stdin.write("exit\n");

@@ -1,0 +1,116 @@
+// The command records: its actions, and the words and options of each. They run in ../io/records/,
+// because they need the client library.
+import {
+  type Arguments,
+  type CommandSpec,
+  RECORD_ACTIONS,
+  type RecordAction,
+  type RecordsRequest,
+} from "../command.ts";
+import { nearest } from "../complete.ts";
+import { UsageError } from "../failure.ts";
+import { safeKey, truncate } from "../text.ts";
+import { YES } from "./delete-prefix.ts";
+
+interface ActionSpec {
+  readonly usage: string;
+  readonly help: string;
+  readonly words: readonly [min: number, max: number];
+  /** Besides --prefix and --tenant. */
+  readonly options?: readonly string[];
+  readonly writes?: true;
+}
+
+const WRITES = { options: [YES.name], writes: true } as const;
+
+const ACTIONS: Readonly<Record<RecordAction, ActionSpec>> = {
+  get: { usage: "<id>", help: "one record", words: [1, 1] },
+  find: { usage: "<index> <field=value…>", help: "one record, by a unique index", words: [1, Infinity] },
+  list: {
+    usage: "[index] [field=value…]",
+    help: "a page; without an index, in no order",
+    words: [0, Infinity],
+    options: ["limit", "after", "reverse"],
+  },
+  count: { usage: "[index] [field=value…]", help: "the number of records", words: [0, Infinity] },
+  update: { usage: "<id> '<json>'", help: "replace these fields", words: [2, 2], ...WRITES },
+  delete: { usage: "<id>", help: "also a damaged record", words: [1, 1], ...WRITES },
+  check: { usage: "", help: "compare the records with the indexes", words: [0, 0] },
+  repair: { usage: "", help: "mend the indexes", words: [0, 0], ...WRITES },
+  export: { usage: "<file>", help: ".ndjson, .json or .csv; - is standard output", words: [1, 1], options: ["force"] },
+  import: { usage: "<file>", help: "check the whole file, and insert it", words: [1, 1], ...WRITES },
+};
+
+export const RECORDS: CommandSpec = {
+  name: "records",
+  group: "data",
+  forApps: true,
+  args: [
+    { name: "name", kind: "collection", optional: true },
+    { name: "action", kind: "action", optional: true, rest: true },
+  ],
+  options: [
+    { name: "tenant", value: "name", help: "the records of this tenant" },
+    { name: "prefix", value: "prefix", help: "the prefix of a client or an application, such as shop/" },
+    { name: "limit", value: "n", help: "list this many records; default: 20" },
+    { name: "after", value: "cursor", help: "list the next page" },
+    { name: "reverse", help: "list in descending order" },
+    { name: "force", help: "let export replace its file" },
+    { ...YES, help: "do not ask; a script needs it to change a field's type" },
+  ],
+  help: "read and change the records of a collection",
+  details: [
+    "Without a name, it lists the collections. The actions keep all indexes right:",
+    ...RECORD_ACTIONS.map((action) => `  ${usageOf(action).padEnd(30)}${ACTIONS[action].help}`),
+  ],
+  examples: [
+    "records users find email email=ann@example.org",
+    "records issues list board status=todo --reverse",
+    `records users update 17 '{"bio":"x"}'`,
+  ],
+  writes: true,
+  onlyReads: (args) => !ACTIONS[actionIn(args) ?? "list"].writes,
+  run: async (context, args) => await context.records(context, requestOf(args)),
+};
+
+function usageOf(action: RecordAction): string {
+  return `${action} ${ACTIONS[action].usage}`.trim();
+}
+
+function actionIn({ words: { action = "list" } }: Arguments): RecordAction | undefined {
+  return RECORD_ACTIONS.find((known) => known === action.toLowerCase());
+}
+
+/** @throws UsageError */
+function requestOf(args: Arguments): RecordsRequest {
+  const { name } = args.words;
+  const action = actionIn(args);
+  if (action === undefined) throw unknownAction(args);
+  const {
+    words: [min, max],
+    options = [],
+  } = ACTIONS[action];
+  const { rest: words = [] } = args;
+  if (words.length < min || words.length > max)
+    throw new UsageError(words.length < min ? "a word is missing" : "too many words", {
+      hint: `usage: records <name> ${usageOf(action)}`,
+    });
+  const allowed = name === undefined ? ["prefix"] : ["prefix", "tenant", ...options];
+  for (const [option, value] of Object.entries(args.options)) {
+    if (!allowed.includes(option))
+      throw new UsageError(
+        `--${option} does not work ${name === undefined ? "without a collection" : `with ${action}`}`,
+      );
+    // In a script, an unset variable makes the next option the value.
+    if (/^--[a-z]+$/.test(value)) throw new UsageError(`--${option} needs a value`);
+  }
+  return { name, action, words, args };
+}
+
+function unknownAction({ words: { name, action = "" } }: Arguments): UsageError {
+  const shown = safeKey(truncate(action, 40));
+  const isSwapped = RECORD_ACTIONS.some((known) => known === name);
+  const meant = isSwapped ? `records ${shown} ${name}` : nearest(action, RECORD_ACTIONS);
+  const hint = meant === undefined ? `use ${RECORD_ACTIONS.join(", ")}` : `did you mean ${meant}?`;
+  return new UsageError(`records has no action ${shown}`, { hint });
+}

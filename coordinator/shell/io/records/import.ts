@@ -1,0 +1,97 @@
+// The action import. It only inserts: a row that meets a stored record is named and skipped. If
+// that record equals the row, an earlier run has stored it, so a file with ids can be run again.
+import { KvError } from "../../../../shared/errors.ts";
+import type { Reply } from "../../command.ts";
+import { throwIfCancelled } from "../../failure.ts";
+import { countOf, escaped, safeText } from "../../text.ts";
+import type { Action } from "./action.ts";
+import { type ImportPlan, planImport, type PlannedRow } from "./import-plan.ts";
+
+/** After an interruption, the outcome of this many rows is unknown. */
+const BATCH_ROWS = 1_000;
+
+interface Totals {
+  imported: number;
+  unchanged: number;
+  readonly duplicates: { readonly place: string; readonly index: string }[];
+}
+
+export async function importRecords(action: Action): Promise<Reply> {
+  const { context } = action;
+  const [file = ""] = action.words;
+  const source = file === "-" ? "standard input" : safeText(file);
+  const plan = await planImport(action, source);
+  await warnFirst(action, source, plan);
+  const totals: Totals = { imported: 0, unchanged: 0, duplicates: [] };
+  for (let start = 0; start < plan.rows.length; start += BATCH_ROWS) {
+    const batch = plan.rows.slice(start, start + BATCH_ROWS);
+    const report = { text: interruptedText(plan, batch, totals), json: { imported: totals.imported } };
+    context.reached({ writes: true, isBegun: true, report });
+    throwIfCancelled(context);
+    await storeBatch(action, source, batch, totals);
+    context.progress(`import: ${start + batch.length} of ${countOf(plan.rows.length, "record")}`);
+  }
+  const { imported, unchanged, duplicates } = totals;
+  const lines = [
+    `Imported ${countOf(imported, "record")} from ${source}.`,
+    ...(unchanged > 0 ? [`Found ${countOf(unchanged, "record")} already stored.`] : []),
+    ...(duplicates.length > 0 ? [`Skipped ${countOf(duplicates.length, "duplicate")}.`] : []),
+  ];
+  return { lines, json: { status: "ok", file, ...totals }, status: duplicates.length > 0 ? 1 : 0 };
+}
+
+/** The schema may accept what no stored record has, so a script continues. */
+async function warnFirst({ context, args }: Action, source: string, { withoutId, doubts }: ImportPlan): Promise<void> {
+  if (withoutId > 0)
+    context.warn(`Warning: a second import can double the ${countOf(withoutId, "row")} without an id.`);
+  for (const [doubt, place] of doubts) context.warn(escaped(`Warning: ${source}, first in ${place}: ${doubt}.`));
+  if (doubts.size === 0 || !context.isInteractive || context.json || "yes" in args.options) return;
+  if (!(await context.confirm("The application may fail to read such records. Import them?")))
+    throw new KvError("CANCELLED", "Nothing was stored.");
+}
+
+function interruptedText({ withoutId }: ImportPlan, batch: readonly PlannedRow[], { imported }: Totals): string {
+  const [first, last] = [batch[0]?.place, batch.at(-1)?.place];
+  const stored = `It has stored ${countOf(imported, "record")} before ${first}, and perhaps some up to ${last}.`;
+  return `${stored} ${withoutId === 0 ? "You can run it again." : "Remove those from the file before you run it again."}`;
+}
+
+async function storeBatch(
+  { context, collection }: Action,
+  source: string,
+  batch: readonly PlannedRow[],
+  totals: Totals,
+): Promise<void> {
+  let waiting = batch;
+  let isSent = false;
+  const dropStored = async (): Promise<boolean> => {
+    const conflicts = await Promise.all(
+      waiting.map(({ record }) => collection.conflicts.withStored(record, collection.limits)),
+    );
+    for (const [at, { place }] of waiting.entries()) {
+      const { index, isEqual } = conflicts[at] ?? {};
+      if (isEqual) totals[isSent ? "imported" : "unchanged"]++;
+      else if (index !== undefined) {
+        totals.duplicates.push({ place, index });
+        context.warn(`${source}, ${place}: skipped, because a stored record has the same ${index}`);
+      }
+    }
+    waiting = waiting.filter((_, at) => conflicts[at] === undefined);
+    return conflicts.some(Boolean);
+  };
+  const insert = async (): Promise<void> => {
+    isSent = true;
+    try {
+      await collection.records.insertMany(
+        waiting.map(({ record }) => record),
+        collection.limits,
+      );
+    } catch (error) {
+      // The application has just stored a duplicate.
+      if (!(error instanceof KvError && error.code === "CONDITION_FAILED" && (await dropStored()))) throw error;
+      await insert();
+    }
+  };
+  await context.retry(() => dropStored().then(insert));
+  totals.imported += waiting.length;
+}

@@ -1,0 +1,139 @@
+// Generates tables, and saves them as spreadsheets do in several locales.
+import fc from "fast-check";
+
+const TEXT = fc.string({
+  unit: fc.constantFrom("a", "é", " ", ",", ";", "\t", '"', "\n", "\r\n", "007", "TRUE"),
+  maxLength: 5,
+});
+const DATE = fc.date({ min: new Date(0), max: new Date("2100-01-01"), noInvalidDate: true });
+
+const FIELDS = fc.record({
+  name: TEXT,
+  phone: fc.constantFrom("007", "491701234567"),
+  age: fc.oneof(
+    fc.constantFrom(0, 1234, 1.234, 0.125, 123456789012),
+    fc.integer().map((cents) => cents / 100),
+  ),
+  active: fc.boolean(),
+  created: DATE.map((date) => date.toISOString()),
+  born: DATE.map((date) => date.toISOString().slice(0, 10)),
+  tags: fc.array(TEXT, { maxLength: 2 }),
+});
+
+/** The stored record from which the cells take their types. */
+export const EXAMPLE = {
+  id: "example",
+  name: "Ann",
+  phone: "x",
+  age: 1,
+  active: true,
+  created: new Date(0).toISOString(),
+  born: "2000-01-01",
+  tags: ["a"],
+};
+type Person = typeof EXAMPLE;
+const NAMES = Object.keys(EXAMPLE) as (keyof Person)[];
+
+const LOCALES = [
+  { tag: "en-US", separator: ",", booleans: ["FALSE", "TRUE"] },
+  { tag: "de-DE", separator: ";", booleans: ["FALSCH", "WAHR"] },
+  { tag: "de-CH", separator: ";", booleans: ["False", "True"] },
+  { tag: "fr-FR", separator: ";", booleans: ["FAUX", "VRAI"] },
+  { tag: "fr-FR", separator: ",", booleans: ["0", "1"] },
+] as const;
+
+const ENCODINGS = {
+  "UTF-8": (text: string) => Buffer.from(text),
+  "UTF-8 with a mark": (text: string) => Buffer.from(`\uFEFF${text}`),
+  "UTF-16LE": (text: string) => Buffer.from(`\uFEFF${text}`, "utf16le"),
+  "UTF-16BE": (text: string) => Buffer.from(`\uFEFF${text}`, "utf16le").swap16(),
+  "Windows-1252": (text: string) => Buffer.from(text.replaceAll("\u202f", "\xa0").replaceAll("’", "\x92"), "latin1"),
+};
+
+/** What a spreadsheet does to a cell, so that its value cannot be recovered. */
+const LOSSES: readonly (readonly [name: keyof Person, cell: (person: Person, tag: string) => string])[] = [
+  ["phone", (_, tag) => `${(4.91701).toLocaleString(tag)}E+11`],
+  ["age", (_, tag) => `${(1.2).toLocaleString(tag)}E+11`],
+  ["id", () => "1E+15"],
+  ["name", () => "#NAME?"],
+  ["born", ({ born }, tag) => new Date(born).toLocaleDateString(tag)],
+  ["created", ({ created }, tag) => new Date(created).toLocaleString(tag)],
+  ["created", ({ created }) => created.slice(0, 16).replace("T", " ")],
+  ["created", () => "45292"],
+];
+
+const HABITS = fc.record({
+  locale: fc.constantFrom(...LOCALES),
+  encoding: fc.constantFrom(...(Object.keys(ENCODINGS) as (keyof typeof ENCODINGS)[])),
+  lineEnd: fc.constantFrom("\n", "\r\n", "\r"),
+  columns: fc.shuffledSubarray([...NAMES, "" as const, "" as const], { minLength: NAMES.length + 2 }),
+  /** Before the header, and before each row. */
+  emptyRows: fc.nat(2),
+  flags: fc.subarray([
+    "tabs",
+    "sep=",
+    "quote all",
+    "grouping",
+    "capitals",
+    "no last line end",
+    "bare empty rows",
+    "no empty columns",
+  ] as const),
+  /** In the last row. */
+  loss: fc.oneof(
+    { weight: 2, arbitrary: fc.constant(undefined) },
+    { weight: 1, arbitrary: fc.constantFrom(...LOSSES) },
+  ),
+});
+
+export interface Sheet {
+  readonly records: readonly Person[];
+  readonly text: string;
+  readonly bytes: Buffer;
+  /** What the errors must say. */
+  readonly refusal: RegExp | undefined;
+  /** A number such as 1,234 may be refused. */
+  readonly isAmbiguous: boolean;
+}
+
+export const SHEETS = fc
+  .tuple(fc.array(FIELDS, { minLength: 1, maxLength: 4 }), HABITS)
+  .map(([drawn, habits]): Sheet => {
+    const { locale, encoding, lineEnd, emptyRows, loss } = habits;
+    const flags = new Set(habits.flags);
+    const records = drawn.map((fields, at) => ({ id: `00${at}`, ...fields }));
+    const separator = flags.has("tabs") ? "\t" : locale.separator;
+    const columns = habits.columns.filter((name) => name !== "" || !flags.has("no empty columns"));
+    const cellOf = (person: Person, name: keyof Person): string => {
+      const value = person[name];
+      if (loss?.[0] === name && person === records.at(-1)) return loss[1](person, locale.tag);
+      if (typeof value === "number") return value.toLocaleString(locale.tag, { useGrouping: flags.has("grouping") });
+      if (typeof value === "boolean") return locale.booleans[value ? 1 : 0];
+      return typeof value === "string" ? value : JSON.stringify(value);
+    };
+    const quoted = (cell: string): string =>
+      flags.has("quote all") || /["\r\n]/.test(cell) || cell.includes(separator)
+        ? `"${cell.replaceAll('"', '""')}"`
+        : cell;
+    const gap = Array.from({ length: emptyRows }, () => (flags.has("bare empty rows") ? [] : columns.map(() => "")));
+    const rows = [
+      columns.map((name) => (flags.has("capitals") ? name.toUpperCase() : name)),
+      ...records.map((person) => columns.map((name) => name && cellOf(person, name))),
+    ].flatMap((row) => [...gap, row]);
+    const lines = [...rows, ...gap].map((row) => row.map(quoted).join(separator));
+    const text = [
+      ...(flags.has("sep=") ? [`sep=${separator}`] : []),
+      ...lines,
+      ...(flags.has("no last line end") ? [] : [""]),
+    ].join(lineEnd);
+    const foreignLine =
+      encoding === "Windows-1252" ? text.split(/\r\n?|\n/).findIndex((line) => /\P{ASCII}/u.test(line)) + 1 : 0;
+    const lost = loss && new RegExp(`row ${rows.length}: (${loss[0]} "|age .* may be)`);
+    return {
+      records,
+      text,
+      bytes: ENCODINGS[encoding](text),
+      refusal: foreignLine > 0 ? new RegExp(`:${foreignLine}: the text is not valid UTF-8`) : lost,
+      isAmbiguous: records.some((person) => /^-?[1-9]\d{0,2}[.,]\d{3}$/.test(cellOf(person, "age"))),
+    };
+  });
