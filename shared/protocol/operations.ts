@@ -213,7 +213,7 @@ const WATCHED = {
   /** The timeline of `since` (cursor.ts). */
   timeline: { type: "text", optional: true, charsMax: 8 },
   /** Also a part of `since`. The previous release may be sent it, and ignores it. */
-  newest: { type: "integer", optional: true, since: { revision: 6, when: () => false } },
+  newest: { type: "integer", optional: true, since: { revision: 5, when: () => false } },
 } as const;
 /** The client numbers the watches of a connection. */
 const WATCH = { type: "integer" } as const;
