@@ -38,12 +38,8 @@ export function formatCursor(version: Version, cluster: string): string {
   return `${format(version)}-${cluster}`;
 }
 
-export function withTimeline(cursor: string, timeline: string | undefined): string {
-  return timeline === undefined ? cursor : `${cursor}.${timeline}`;
-}
-
 export function withHistory(cursor: string, { timeline, newest }: CursorHistory): string {
-  return withTimeline(cursor, timeline) + (newest === undefined ? "" : `:${newest}`);
+  return cursor + (timeline === undefined ? "" : `.${timeline}`) + (newest === undefined ? "" : `:${newest}`);
 }
 
 /** Undefined if the text is not a cursor. */
