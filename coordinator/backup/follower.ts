@@ -51,6 +51,9 @@ export interface Sink {
   close(): Promise<void>;
 }
 
+/** @param error If the problem has interrupted the change stream. */
+type Report = (text: string, error?: Error) => void;
+
 export interface FollowProgress {
   readonly changes: number;
   /** Whether the full sync has finished. */
@@ -62,7 +65,7 @@ export class Follower {
   readonly #applications: ClusterApplications;
   readonly #sink: Sink;
   readonly #name: string;
-  readonly #report: (text: string) => void;
+  readonly #report: Report;
   #changes = 0;
   #isSynced = false;
   #markedAtMs = Number.NEGATIVE_INFINITY;
@@ -70,7 +73,7 @@ export class Follower {
   #unmarked: ReachedCursor | undefined;
 
   /** @param name For `status`, unless the sink has one. @param report Gets transient problems. */
-  constructor(finder: LeaderFinder, sink: Sink, name: string, report: (text: string) => void) {
+  constructor(finder: LeaderFinder, sink: Sink, name: string, report: Report) {
     this.#finder = finder;
     this.#applications = new ClusterApplications(finder);
     this.#sink = sink;
@@ -88,10 +91,10 @@ export class Follower {
       pauseMs: RETRY_MS,
       signal,
       shouldRetry: mayRecover,
-      onRetry: ({ message }) => this.#report(`${message}; trying again`),
+      onRetry: (error) => this.#report(`${error.message}; trying again`, error),
     }).catch((error: Error) => {
       if (!mayRecover(error)) throw error;
-      this.#report(error.message); // the signal has ended the retries
+      this.#report(error.message, error); // the signal has ended the retries
     });
   }
 
@@ -103,6 +106,7 @@ export class Follower {
     if (signal.aborted) return;
     await new Promise<void>((resolve, reject) => {
       let waiting = 0;
+      let isPastCursor = false;
       let last = Promise.resolve();
       const end = (error?: Error): void => {
         feed.close();
@@ -128,13 +132,20 @@ export class Follower {
       const about = { prefix: "", clientPrefix: "", since, follower };
       const feed: ChangeFeed = new ChangeFeed(this.#finder, about, {
         reset: (isRewound) => next(() => this.#begin(isRewound)),
-        changed: (changes) => next(() => this.#write(changes), changes),
+        changed: (changes) => {
+          isPastCursor = true;
+          next(() => this.#write(changes), changes);
+        },
         reached: (reached) => {
+          isPastCursor = false;
           const asOfMs = Math.min(monotonicMs(), reached.asOfMs + LATENCY_MS_MAX);
           next(() => this.#reached({ ...reached, asOfMs }));
         },
         failed: (error, willRetry) => {
-          if (willRetry) this.#report(error.message);
+          // The cluster may lose those changes, and no cursor would show it (W12). So the sink goes
+          // back to its last mark.
+          if (isPastCursor && this.#isSynced && isTransient(error)) end(error);
+          else if (willRetry) this.#report(error.message, error);
           else end(error.code === "BAD_REQUEST" && since !== undefined ? ofAnotherCluster() : error);
         },
       });
