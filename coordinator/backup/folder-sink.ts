@@ -67,6 +67,7 @@ export class FolderSink implements Sink {
   /** The hour in which retention last began. Undefined: not since `open()`. */
   #mergeHour: number | undefined;
   #merge: Merge | undefined;
+  #hasMergeFailed = false;
 
   /** @param keepMs Older files are merged into one full backup. Infinity: never */
   constructor(folder: string, keepMs: number, report: (text: string) => void) {
@@ -75,6 +76,11 @@ export class FolderSink implements Sink {
     this.#report = report;
     this.#guard = new ChainGuard(folder);
     this.#applications = new ApplicationsWriter(folder);
+  }
+
+  /** The time of the last mark, once there is one. */
+  get markedAt(): string {
+    return new Date(this.#lastAt).toISOString();
   }
 
   /** @throws KvError BAD_REQUEST if the folder cannot be locked */
@@ -154,6 +160,12 @@ export class FolderSink implements Sink {
     if (merge?.isFirst !== true) return;
     await within(merge.ended, FINISH_MS_MAX);
     if (this.#merge) this.#report("stopping before the old files are merged, so they are kept; let follow run longer");
+  }
+
+  /** Waits for the running merge, however long it takes. @returns whether the last one succeeded */
+  async merged(): Promise<boolean> {
+    await this.#merge?.ended;
+    return !this.#hasMergeFailed;
   }
 
   async close(): Promise<void> {
@@ -306,8 +318,10 @@ export class FolderSink implements Sink {
     this.#mergeHour = hourOf(now);
     const before = now - this.#keepMs;
     const stop = new AbortController();
+    this.#hasMergeFailed = false;
     const ended = mergeOldFiles({ folder: this.#folder, lock, guard: this.#guard, signal: stop.signal }, before)
       .catch((error: Error) => {
+        this.#hasMergeFailed = true;
         if (!stop.signal.aborted) this.#report(`cannot merge old files, so they are kept: ${error.message}`);
       })
       .finally(() => (this.#merge = undefined));

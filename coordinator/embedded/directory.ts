@@ -16,6 +16,7 @@ import { monotonicMs } from "../../shared/process/clock.ts";
 import {
   createDataDirectory,
   EMBEDDED_MARKER,
+  fieldsInFile,
   identityOf,
   OLD_POSITION_FILE,
   PORT_FILE,
@@ -36,9 +37,21 @@ import type { Home } from "./home.ts";
 import { removeSocket } from "../../shared/net/store-socket.ts";
 
 export const NODE_ID = "A" as NodeId;
+/** Beside the cluster file, with the pid of a `backup` that has the store open. */
+export const BACKUP_FILE = "backup";
+/** The folder in which `restore --into` builds the store (restored-store.ts). */
+export const UNFINISHED_RESTORE = "unfinished-restore";
 
 /** What version control and operating systems put into a directory that is otherwise empty. */
-const HARMLESS = new Set([".gitignore", ".gitkeep", ".keep", ".DS_Store", "desktop.ini", "Thumbs.db", "lost+found"]);
+export const HARMLESS = new Set([
+  ".gitignore",
+  ".gitkeep",
+  ".keep",
+  ".DS_Store",
+  "desktop.ini",
+  "Thumbs.db",
+  "lost+found",
+]);
 /** Each of these is written after the node's files. */
 const SIGNS_OF_USE = new Set(["cluster.json", EMBEDDED_MARKER, POSITION_FILE, OLD_POSITION_FILE]);
 const LOCK_RETRY_MS = 25;
@@ -161,6 +174,10 @@ function checkContents(directory: string): void {
   }
   if (namesIn(directory).includes("cluster.json"))
     throw new KvError("BAD_REQUEST", `${directory} belongs to a cluster: use connect(), or open another directory`);
+  if (namesIn(directory).includes(UNFINISHED_RESTORE)) {
+    const next = `Run it again, or delete ${path.join(directory, UNFINISHED_RESTORE)} to start empty`;
+    throw new KvError("BAD_REQUEST", `a restore into ${directory} has not finished. ${next}`);
+  }
   const foreign = namesIn(directory).find((name) => !HARMLESS.has(name) && name !== path.basename(store));
   if (foreign === undefined) return;
   const text = `${directory} has other files, such as ${JSON.stringify(foreign)}, and no store`;
@@ -217,6 +234,10 @@ async function lockWithin(directory: string, waitMs: number): Promise<DirectoryL
 function openElsewhere(directory: string, error: DirectoryInUseError): KvError {
   if (error instanceof HeldElsewhereError) return new KvError("LOCKED", error.message);
   const pid = error.pid || recordedPid(storeDirectory(directory));
+  if (fieldsInFile(path.join(storeDirectory(directory), BACKUP_FILE))["pid"] === pid) {
+    const next = "Wait until it has ended, or pass { shared: true } to open()";
+    return new KvError("LOCKED", `\`holdfast backup\` (pid ${pid}) has opened ${directory}. ${next}`, { pid });
+  }
   const other = pid === "" ? "another process" : `another process (pid ${pid})`;
   const who = pid === String(process.pid) ? "another thread or call of this process, or another container," : other;
   const advice = `To share the store, pass { shared: true } to every open() of it. Or ${useCluster(directory)}`;
