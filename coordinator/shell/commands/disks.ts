@@ -1,13 +1,13 @@
 // Commands for the tables of storage nodes: verify and compact.
 
 import type { VerifiedNode } from "../../../shared/protocol/repair-messages.ts";
+import { shellWord } from "../../../shared/text.ts";
 import type { CommandSpec, Reply, ShellContext } from "../command.ts";
 import type { CompactedDirectory, DirectoryProgress, Salvage, SalvagedLog } from "../directory-results.ts";
 import { throwIfCancelled } from "../failure.ts";
 import { required, withoutId } from "../parse.ts";
 import { countOf, escaped, sizeText, type Style } from "../text.ts";
 
-const RESTORE_LINES = ["To get missing keys from a backup:", "  ./runtime restore <folder> --at <time> --if-absent"];
 const OLD_COPY_LINES = [
   "This node now counts as an old copy: start it, and the others refill it.",
   'If they are damaged, too, see "A damaged log" in docs/failures.md.',
@@ -52,7 +52,8 @@ export const COMPACT: CommandSpec = {
       nodes.push(node);
       context.print(compactedLines(node, context.style));
     }
-    return { lines: [], json: { status: "ok", nodes } };
+    const lossy = nodes.find((node) => node.salvage && !node.salvage.isOldCopy && hasLoss(node.salvage));
+    return { lines: lossy ? adviceAfterLoss(lossy) : [], json: { status: "ok", nodes } };
   },
 };
 
@@ -100,7 +101,39 @@ function compactedLines(
   return [sizes, ...notes.map((note) => style.dim(note))];
 }
 
-function salvageLines({ kept, lost, doubtfulSlots, isOldCopy, log }: Salvage, style: Style): string[] {
+function hasLoss({ lost, doubtfulSlots, log }: Salvage): boolean {
+  return log !== undefined || doubtfulSlots.length > 0 || lost.some(({ keys, unnamed }) => keys.length + unnamed > 0);
+}
+
+/**
+ * Never `--if-absent`: that brings back the keys that a lost transaction has created, and not those
+ * that it has changed. A whole restore drops the writes after its mark, so a backup comes first.
+ */
+function adviceAfterLoss({ directory }: CompactedDirectory): string[] {
+  const store = /^(.+)[/\\]up[/\\][^/\\]+$/.exec(directory)?.[1];
+  const start =
+    store === undefined
+      ? ["1. Keep your applications stopped, and start this node."]
+      : [
+          "1. Keep your applications stopped, and serve the store:",
+          `     ./runtime up ${escaped(shellWord(store))} --detach`,
+        ];
+  return [
+    "",
+    ...start,
+    "2. Save what is left, apart from your other backups:",
+    "     ./runtime backup <new-folder>",
+    "3. Keep this state. Or go back to before the damage, and lose later writes:",
+    "     ./runtime restore <folder> --at <time> --dry-run",
+    "     ./runtime restore <folder> --at <time>",
+    "4. In both cases, repair each collection:",
+    "     ./runtime records <name> repair",
+    ...(store === undefined ? [] : ["5. If your application uses open(), stop serving it:", "     ./runtime down"]),
+  ];
+}
+
+function salvageLines(salvage: Salvage, style: Style): string[] {
+  const { kept, lost, doubtfulSlots, isOldCopy, log } = salvage;
   const total = lost.reduce((sum, { keys, unnamed }) => sum + keys.length + unnamed, 0);
   const named = lost.flatMap(({ keys }) => keys.map((key) => JSON.stringify(key)));
   const unnamed = lost.flatMap(({ slot, unnamed: count, near }) =>
@@ -118,14 +151,12 @@ function salvageLines({ kept, lost, doubtfulSlots, isOldCopy, log }: Salvage, st
       : [`Lost: an unknown number of writes in ${slots}: ${rangesText(doubtfulSlots)}.`]),
     ...(total === 0 ? [] : [`Lost: ${countOf(total, "key")}. The damage may have changed a name.`]),
   ];
-  const hasLoss = losses.length > 0 || log !== undefined;
   return [
-    ...(hasLoss ? losses.map((line) => style.yellow(line)) : ["No key is lost."]),
+    ...(hasLoss(salvage) ? losses.map((line) => style.yellow(line)) : ["No key is lost."]),
     ...all.map((line) => `  ${escaped(line)}`),
     ...(log ? logLines(log, style) : []),
     `The old table stays as ${escaped(kept)}.`,
     ...(isOldCopy ? OLD_COPY_LINES : []),
-    ...(!isOldCopy && hasLoss ? RESTORE_LINES : []),
   ];
 }
 
