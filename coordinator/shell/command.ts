@@ -13,9 +13,9 @@ import type {
   WatchedChange,
 } from "../../shared/protocol/client-messages.ts";
 import type { Level } from "../../shared/protocol/operations.ts";
-import type { Grant } from "../../shared/model/applications.ts";
+import type { Application, Grant } from "../../shared/model/applications.ts";
 import type { WireValue } from "../../shared/model/record.ts";
-import type { Snapshot } from "../backup/snapshot.ts";
+import type { SavedEntry, Snapshot } from "../backup/snapshot.ts";
 import type { CompactedDirectory, DirectoryProgress, VerifiedDirectory } from "./directory-results.ts";
 import type { ExitStatus, Stage } from "./failure.ts";
 import type { RedisSource, RedisSourceOptions } from "./import/redis-source.ts";
@@ -219,6 +219,14 @@ export interface ShellFiles {
     salvage: boolean,
     progress: DirectoryProgress,
   ) => AsyncIterable<CompactedDirectory>;
+  /** @throws UsageError if `createStore` would refuse the directory */
+  readonly checkIsVacant: (directory: string) => Promise<void>;
+  /** Creates a store of `open` atomically. @throws UsageError, KvError */
+  readonly createStore: (
+    directory: string,
+    entries: AsyncIterable<SavedEntry>,
+    applications: readonly Application[],
+  ) => Promise<void>;
 }
 
 export interface StreamAccess {

@@ -8,16 +8,17 @@ import { valueBytes } from "../../../shared/model/record.ts";
 import { FOLLOW_KEY, isCheckpoint } from "../../backup/checkpoint.ts";
 import type { SavedEntry, Snapshot } from "../../backup/snapshot.ts";
 import type { ShellContext } from "../command.ts";
-import { pagesOf } from "./data.ts";
+import { pagesPastDamage } from "./restore-damage.ts";
 import { throwIfCancelled, UsageError } from "../failure.ts";
 import { countOf, safeKey, truncate } from "../text.ts";
 
 /** Of the keys to restore, and of those to delete. */
 const NAMED_KEYS_MAX = 10_000;
+export const REPORT_EVERY_KEYS = 100;
 
 export interface RestoreScope {
   readonly prefix: string;
-  /** Only keys that have no value are written, and none is deleted. */
+  /** Only keys that have no value, or a damaged one, are written, and none is deleted. */
   readonly ifAbsent: boolean;
 }
 
@@ -50,14 +51,15 @@ export async function planRestore(context: ShellContext, state: Snapshot, scope:
   let compared = 0;
   let inBoth = 0;
   let isCopy = false;
-  for await (const page of pagesOf(context, { prefix, values: !ifAbsent })) {
+  for await (const page of pagesPastDamage(context, prefix, !ifAbsent)) {
     throwIfCancelled(context);
     for (const entry of page.entries ?? page.keys.map((key) => ({ key, value: "" }))) {
       isCopy ||= entry.key === FOLLOW_KEY;
       if (state.has(entry.key)) {
-        present.set(identityOf(entry), 1);
+        if (!page.isDamaged) present.set(identityOf(entry), 1);
         inBoth++;
       } else if (!ifAbsent) add(deletes, entry.key);
+      else if (page.isDamaged) context.warn(`The key ${safeKey(entry.key)} stays damaged: the backup lacks it.`);
     }
     compared += page.keys.length;
     context.progress(`restore: compared ${countOf(compared, "key")}`);
@@ -70,9 +72,11 @@ export async function planRestore(context: ShellContext, state: Snapshot, scope:
     // and overwrite what has been written here since.
     if (!isCopy && isCheckpoint(entry) && !(await isOtherCluster(context, state))) present.set(identityOf(entry), 1);
     else if (needsWrite(entry)) {
-      checkFits(entry, valueBytesMax);
+      checkFits(entry, valueBytesMax, "start the cluster with the --max-value of the original one");
       add(writes, entry.key);
     } else unchanged++;
+    const checked = writes.count + unchanged;
+    if (checked % REPORT_EVERY_KEYS === 0) context.progress(`restore: checked ${countOf(checked, "key")}`);
   }
   return {
     writes,
@@ -96,7 +100,8 @@ function add(sample: KeySample, key: string): void {
   if (sample.keys.length < NAMED_KEYS_MAX) sample.keys.push(key);
 }
 
-function checkFits(entry: SavedEntry, valueBytesMax: number): void {
+/** @param hint For a value that is too large. @throws UsageError */
+export function checkFits(entry: SavedEntry, valueBytesMax: number, hint: string): void {
   try {
     parseCoordinatorRequest({ id: 0, op: "put", ...entry }, valueBytesMax);
   } catch (error) {
@@ -105,7 +110,7 @@ function checkFits(entry: SavedEntry, valueBytesMax: number): void {
     const bytes = valueBytes(entry.value);
     if (bytes <= valueBytesMax) throw new UsageError(`${what}: ${error.message}`);
     throw new UsageError(`${what}: its value has ${bytes} bytes, and this cluster's limit is ${valueBytesMax}`, {
-      hint: "start the cluster with the --max-value of the original one",
+      hint,
     });
   }
 }

@@ -1,4 +1,4 @@
-// The command restore: point-in-time restore from a folder that `./runtime follow` writes.
+// The command restore: point-in-time restore from a folder that `backup` or `follow` writes.
 //
 // It verifies the files and compares them with the cluster (restore-plan.ts) before its first
 // write. Then it writes what is missing or different. Deletes come last, so a restore that stops
@@ -6,12 +6,12 @@
 // (restore-applications.ts).
 import { KvError } from "../../../shared/errors.ts";
 import { batchesOf, type Snapshot } from "../../backup/snapshot.ts";
-import type { CommandSpec, Reply, ShellContext } from "../command.ts";
-import { pagesOf } from "./data.ts";
-import { storeEntry } from "../import/store-entry.ts";
+import type { Arguments, CommandSpec, Reply, ShellContext } from "../command.ts";
 import { throwIfCancelled, UsageError } from "../failure.ts";
 import { required } from "../parse.ts";
 import { applicationsLines, installApplications, planApplications } from "./restore-applications.ts";
+import { pagesPastDamage, storeOverDamage } from "./restore-damage.ts";
+import { checkTarget, restoreInto } from "./restore-into.ts";
 import { isOtherCluster, planRestore, type RestorePlan, type RestoreScope, type KeySample } from "./restore-plan.ts";
 import { countOf, durationText, safeText, sizeText } from "../text.ts";
 
@@ -30,57 +30,73 @@ export const RESTORE: CommandSpec = {
   args: [{ name: "folder", kind: "file" }],
   options: [
     { name: "at", value: "time", help: 'now, "10m ago", or a time such as "2026-12-22 14:05"' },
+    { name: "into", value: "directory", help: "make a new store for open(); --at defaults to now" },
     { name: "prefix", value: "prefix", help: "only keys that begin with this text" },
-    { name: "if-absent", help: "only restore missing keys, and delete nothing" },
+    { name: "if-absent", help: "only restore missing or damaged keys, and delete nothing" },
     { name: "keys-only", help: "do not restore applications and their tokens" },
     { name: "dry-run", help: "verify the backup, and list what would change" },
   ],
   help: "point-in-time restore from a backup",
   details: [
-    "The folder is one that `./runtime follow <folder>` writes.",
+    "The folder is one that `./runtime backup` or `follow` writes.",
     "Keys get their values of that time, and newer keys are deleted.",
     "A new cluster without applications gets the newest ones of the backup.",
     "A damaged backup is refused before the first write.",
-    "A restore is not atomic, so stop your applications first.",
+    "Without --into it is not atomic, so stop your applications first.",
     "If it was interrupted, run it again.",
   ],
-  examples: ['restore backups --at "2026-12-22 14:05" --dry-run', 'restore backups --at "10m ago" --if-absent'],
+  examples: [
+    "restore backups --into ./data",
+    'restore backups --at "2026-12-22 14:05" --dry-run',
+    'restore backups --at "10m ago" --if-absent',
+  ],
   writes: true,
   repeatable: true,
   run: async (context, args) => {
-    const { at = "", prefix = "" } = args.options;
-    const scope = { prefix, ifAbsent: args.options["if-absent"] !== undefined };
-    let isWriting = false;
+    const { into, at = into === undefined ? "" : "now" } = args.options;
+    if (into !== undefined) await checkTarget(context, into, args);
+    let isVerified = false;
     const backup = await context.files.pastState(required(args, "folder"), at, (bytes) => {
       throwIfCancelled(context);
-      if (!isWriting) context.progress(`restore: checking the backup, read ${sizeText(bytes)}`);
+      if (!isVerified) context.progress(`restore: checking the backup, read ${sizeText(bytes)}`);
     });
+    isVerified = true;
     try {
       const { state, note, futureMs } = backup;
       if (note !== undefined) context.warn(note);
       if (futureMs > 0 && state.isLast)
         context.warn(`That time is ${durationText(futureMs)} in the future. Using the newest mark of the backup.`);
-      const isKeysOnly = args.options["keys-only"] !== undefined || prefix !== "" || scope.ifAbsent;
-      const saved = isKeysOnly ? undefined : await state.applications();
-      const plan = await planRestore(context, state, scope);
-      const isDryRun = args.options["dry-run"] !== undefined;
-      const otherCluster = await isOtherCluster(context, state);
-      const apps = await planApplications(context, saved, otherCluster);
-      if (otherCluster) await confirmOtherCluster(context, plan, isDryRun);
-      const facts = { at: state.mark.at, gapMs: state.gapMs, otherCluster, apps: apps.install.length };
-      isWriting = !isDryRun;
-      const reply = isDryRun ? dryRunReply(context, plan) : await apply(context, state, plan, scope);
-      if (!isDryRun) await installApplications(context, apps);
+      const reply = await (into === undefined
+        ? restoreInPlace(context, state, args)
+        : restoreInto(context, state, into, args));
       return {
-        lines: [...reply.lines, ...applicationsLines(apps, isDryRun)],
-        notes: [...apps.notes, ...markNotes(state, futureMs)],
-        json: { status: "ok", ...facts, ...reply.json },
+        lines: reply.lines,
+        notes: [...(reply.notes ?? []), ...markNotes(state, futureMs, "at" in args.options)],
+        json: { status: "ok", at: state.mark.at, gapMs: state.gapMs, ...reply.json },
       };
     } finally {
       await backup.close();
     }
   },
 };
+
+async function restoreInPlace(context: ShellContext, state: Snapshot, { options }: Arguments): Promise<Reply> {
+  const scope = { prefix: options["prefix"] ?? "", ifAbsent: "if-absent" in options };
+  const isKeysOnly = "keys-only" in options || scope.prefix !== "" || scope.ifAbsent;
+  const saved = isKeysOnly ? undefined : await state.applications();
+  const plan = await planRestore(context, state, scope);
+  const isDryRun = "dry-run" in options;
+  const otherCluster = await isOtherCluster(context, state);
+  const apps = await planApplications(context, saved, otherCluster);
+  if (otherCluster) await confirmOtherCluster(context, plan, isDryRun);
+  const reply = isDryRun ? dryRunReply(context, plan) : await apply(context, state, plan, scope);
+  if (!isDryRun) await installApplications(context, apps);
+  return {
+    lines: [...reply.lines, ...applicationsLines(apps, isDryRun)],
+    notes: apps.notes,
+    json: { otherCluster, apps: apps.install.length, ...reply.json },
+  };
+}
 
 /** Filling an empty cluster destroys nothing, and neither does a rerun after an interruption. */
 async function confirmOtherCluster(context: ShellContext, plan: RestorePlan, isDryRun: boolean): Promise<void> {
@@ -99,7 +115,7 @@ async function apply(context: ShellContext, state: Snapshot, plan: RestorePlan, 
   try {
     for await (const batch of batchesOf(plan.entriesToWrite(), { keys: BATCH_KEYS, bytes: BATCH_BYTES })) {
       throwIfCancelled(context);
-      const stored = await Promise.all(batch.map((entry) => storeEntry(context, entry, scope.ifAbsent)));
+      const stored = await Promise.all(batch.map((entry) => storeOverDamage(context, entry, scope.ifAbsent)));
       for (const isStored of stored)
         if (isStored) restored++;
         else unchanged++;
@@ -111,6 +127,7 @@ async function apply(context: ShellContext, state: Snapshot, plan: RestorePlan, 
     throw new Error(`${error.message}, after ${countOf(restored, "key")} had been restored; run it again`);
   }
   const deleted = plan.deletes.count === 0 ? 0 : await deleteOthers(context, state, scope.prefix);
+  if (!scope.ifAbsent) context.replacedPrefix(scope.prefix);
   return {
     lines: [`Restored ${countOf(restored, "key")} and deleted ${deleted}. ${unchanged} did not change.`],
     json: { restored, deleted, unchanged, dryRun: false },
@@ -120,10 +137,10 @@ async function apply(context: ShellContext, state: Snapshot, plan: RestorePlan, 
 /** @returns how many keys were deleted */
 async function deleteOthers(context: ShellContext, state: Snapshot, prefix: string): Promise<number> {
   let deleted = 0;
-  for await (const { keys } of pagesOf(context, { prefix, values: false })) {
+  for await (const { keys } of pagesPastDamage(context, prefix, false)) {
     throwIfCancelled(context);
     const others = keys.filter((key) => !state.has(key));
-    await Promise.all(others.map((key) => storeEntry(context, { key, value: null }, false)));
+    await Promise.all(others.map((key) => storeOverDamage(context, { key, value: null }, false)));
     deleted += others.length;
     context.progress(`restore: deleted ${countOf(deleted, "key")}`);
   }
@@ -151,9 +168,9 @@ function dryRunReply({ isTerminal }: ShellContext, { writes, deletes, unchanged 
   };
 }
 
-function markNotes({ mark, gapMs, isLast }: Snapshot, futureMs: number): readonly string[] {
+function markNotes({ mark, gapMs, isLast }: Snapshot, futureMs: number, hasTime: boolean): readonly string[] {
   const state = `This is the state of ${mark.at}.`;
   if (gapMs - futureMs <= (isLast ? LAST_MARK_GAP_MS : GAP_MS)) return [state];
-  if (futureMs > 0) return [state, `It is ${durationText(gapMs - futureMs)} old.`];
+  if (futureMs > 0 || !hasTime) return [state, `It is ${durationText(gapMs - futureMs)} old.`];
   return [state, `It is ${durationText(gapMs)} older than you asked: the backup has no mark in between.`];
 }

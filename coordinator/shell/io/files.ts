@@ -85,6 +85,8 @@ export function shellFiles(
     compact: async function* (typed, salvage, progress) {
       yield* (await directories()).compact(withHome(typed), salvage, progress);
     },
+    checkIsVacant: async (typed) => await (await directories()).checkIsVacant(withHome(typed)),
+    createStore: async (typed, ...content) => await (await directories()).createStore(withHome(typed), ...content),
     isRepeatable: async (typed) => {
       // Reading it reports the error.
       const found = await stat(withHome(typed)).catch(() => undefined);
@@ -144,7 +146,8 @@ function withHome(file: string): string {
   return isInHome ? homedir() + file.slice(1) : file;
 }
 
-const FILE_AT_END = /(?:^\s*(?:records\s+\S+\s+)?(?:import|export|restore|verify|compact)|\s--file)\s+(?!--)(\S*)$/;
+const FILE_AT_END =
+  /(?:^\s*(?:records\s+\S+\s+)?(?:import|export|restore|verify|compact)|\s--(?:file|into))\s+(?!--)(\S*)$/;
 
 /** Completes a file name. Undefined if none belongs at the end of this line. */
 export async function completeFile(line: string): Promise<Completion | undefined> {

@@ -134,5 +134,6 @@ export function damagedError(slot: number, key: string | undefined): KvError {
 export function remedyOf(found: readonly Damage[], command: string): string {
   if (found.some(freezes)) return `To keep what is intact: ${command}`;
   if (!found.some(costsKeys)) return "The next checkpoint repairs it";
-  return `Put a new value under each damaged key. Or drop them: ${command}`;
+  const restore = "`holdfast restore <folder> --at now --if-absent --prefix <key>`";
+  return `Start it, and replace each damaged key with a put or with ${restore}. Or drop them: ${command}`;
 }
