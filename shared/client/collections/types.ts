@@ -232,7 +232,11 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
    * are stored. Of the later ones, `details.storedIds` are stored, and `details.unknownIds` may be.
    */
   insertMany(
-    records: Iterable<NewRecord<Input, Output>> | AsyncIterable<NewRecord<Input, Output>>,
+    // Naming the array gives a short message for a wrong record in one.
+    records:
+      | readonly NewRecord<Input, Output>[]
+      | Iterable<NewRecord<Input, Output>>
+      | AsyncIterable<NewRecord<Input, Output>>,
     options?: UpkeepOptions,
   ): Promise<{ readonly inserted: number }>;
 
@@ -271,7 +275,8 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
       ? { [Name in keyof Where]: NonNullable<Where[Name]> }
       : never,
     changes: {
-      readonly insert: NewRecord<Input, Output>;
+      // The condition always holds. It lets a collection pass for one of a more general record.
+      readonly insert: Index extends string ? NewRecord<Input, Output> : unknown;
       /** A patch, or a function that returns one, as for `update`. */
       readonly update: RecordUpdate<Output, Result, Ignores>;
     },
