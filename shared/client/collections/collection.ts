@@ -4,8 +4,9 @@
 // This file has the methods, on untyped records. types.ts documents them, with their public types.
 import { badRequest, KvError } from "../../errors.ts";
 import { type Fields, isObject } from "../../json.ts";
-import { SCAN_LIMIT_MAX } from "../../limits.ts";
-import { type CommitOptions, NO_OPTIONS } from "../options.ts";
+import { LIST_LIMIT_MAX, SCAN_LIMIT_MAX } from "../../limits.ts";
+import { type CommitOptions, NO_OPTIONS, type ScanPageOptions } from "../options.ts";
+import type { ScanPageWithEntries } from "../results.ts";
 import { noticeWrite } from "../transactions/forgotten-tx.ts";
 import { checkCall, checkId, checkName, fieldsOf, limitsOf, recordOf } from "./arguments.ts";
 import { audit, type Mode } from "./audit.ts";
@@ -29,7 +30,7 @@ import type {
 } from "./types.ts";
 import { clear, prepare, prune, rewrite } from "./upkeep.ts";
 import { type Expiry, textOf } from "./views.ts";
-import { duplicate, type Insertion, writeRecord } from "./write.ts";
+import { deleteRecord, duplicate, type Insertion, writeRecord } from "./write.ts";
 import { insertMany } from "./writes/insert-many.ts";
 import { type Patch, upsert } from "./writes/upsert.ts";
 
@@ -53,7 +54,7 @@ export function createCollection(client: Client, name: string, declared: unknown
     (method: keyof Omit<Upkeep, "tenant">, run: typeof prepare): Upkeep["prepare"] =>
     async (options = NO_OPTIONS) => {
       checkCall(method, options);
-      await inSteps(method, run(store, options));
+      await inSteps(method, store.advising(run(store, options)));
     };
   return Object.assign(new TenantRecords(store, queries, undefined), {
     tenant(tenant: string): TenantRecords {
@@ -191,12 +192,11 @@ class TenantRecords {
   async delete(id: string, options: RecordOptions = NO_OPTIONS): Promise<{ readonly found: boolean }> {
     checkCall("delete", options);
     if (!options.tx) noticeWrite(this.#store.internals.finder, "collection.delete");
-    const { before } = await writeRecord(this.#store, this.#at(id), options, () => undefined);
-    return { found: before !== undefined };
+    return { found: await deleteRecord(this.#store, this.#at(id), options) };
   }
 
   list(name: string, where: unknown, options: PageOptions = NO_OPTIONS): Promise<RecordPage<Fields>> {
-    return list(this.#store, this.#queries, { scope: this.#scope, name, where }, options);
+    return this.#store.advising(list(this.#store, this.#queries, { scope: this.#scope, name, where }, options));
   }
 
   iterate(name: string, where: unknown, options: PageOptions = NO_OPTIONS): AsyncGenerator<Fields, void, undefined> {
@@ -206,40 +206,46 @@ class TenantRecords {
   async count(name?: string | CommitOptions, where?: unknown, options: RangeOptions = NO_OPTIONS): Promise<number> {
     if (where === undefined && (name === undefined || isObject(name))) return await this.#countAll(name);
     checkCall("count", options);
-    return await this.#queries.count({ scope: this.#scope, name: name as string, where }, options);
+    return await this.#store.advising(
+      this.#queries.count({ scope: this.#scope, name: name as string, where }, options),
+    );
   }
 
   async #countAll(options: CommitOptions = NO_OPTIONS): Promise<number> {
     checkCall("count without an index", options);
-    const { client, root } = this.#store;
-    const scan = { prefix: recordPrefix(this.#scope), pageKeys: SCAN_LIMIT_MAX, ...limitsOf(options) };
     let count = 0;
-    let cursor: string | undefined;
-    do {
-      const page = await client.scanPage({ ...scan, cursor });
-      count += page.keys.filter((key) => parseKey(root, key)).length;
-      ({ cursor } = page);
-    } while (cursor !== undefined);
+    for await (const { keys } of this.#pages({ pageKeys: SCAN_LIMIT_MAX, ...limitsOf(options) }))
+      count += keys.filter((key) => parseKey(this.#store.root, key)).length;
     return count;
   }
 
   async *all(options: CommitOptions = NO_OPTIONS): AsyncGenerator<Fields, void, undefined> {
     checkCall("all", options);
-    const { client, root } = this.#store;
-    for await (const entry of client.scan({ prefix: recordPrefix(this.#scope), values: true, ...limitsOf(options) })) {
-      const at = parseKey(root, entry.key);
-      if (!at || !("id" in at)) continue;
-      const stored = { at, text: textOf(entry) };
-      const { record, error } = tryDecode(this.#store, stored);
-      if (record) yield record;
-      else await reportInvalid(this.#store, stored, error);
-    }
+    for await (const { entries } of this.#pages({ pageKeys: LIST_LIMIT_MAX, values: true, ...limitsOf(options) }))
+      for (const entry of entries) {
+        const at = parseKey(this.#store.root, entry.key);
+        if (!at || !("id" in at)) continue;
+        const stored = { at, text: textOf(entry) };
+        const { record, error } = tryDecode(this.#store, stored);
+        if (record) yield record;
+        else await reportInvalid(this.#store, stored, error);
+      }
+  }
+
+  async *#pages(scan: ScanPageOptions): AsyncGenerator<ScanPageWithEntries, void, undefined> {
+    const prefix = recordPrefix(this.#scope);
+    let cursor: string | undefined;
+    do {
+      const page = await this.#store.advising(this.#store.client.scanPage({ ...scan, prefix, cursor }));
+      yield page;
+      ({ cursor } = page);
+    } while (cursor !== undefined);
   }
 
   async clear(options: UpkeepOptions = NO_OPTIONS): Promise<void> {
     checkCall("clear", options);
     noticeWrite(this.#store.internals.finder, "collection.clear");
-    await clear(this.#store, this.#scope, options);
+    await this.#store.advising(clear(this.#store, this.#scope, options));
   }
 
   check(options: UpkeepOptions = NO_OPTIONS): Promise<CollectionProblem[]> {

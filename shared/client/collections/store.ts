@@ -9,12 +9,13 @@ import { CLIENT_INTERNALS, type ClientInternals } from "../connection/client-int
 import { continuing, runTransaction, type Transaction } from "../transaction.ts";
 import { limitsOf } from "./arguments.ts";
 import type { Client } from "./client.ts";
+import { withDamageAdvice } from "./damage-advice.ts";
 import type { Declaration } from "./declaration.ts";
 import { StoredDefinition } from "./definition.ts";
 import { DEFINITION_COPIES, entriesOf, type RecordKey, recordKey, rootOf, type StoredIndex } from "./format.ts";
 import { inQueue } from "./turns.ts";
 import type { RecordOptions } from "./types.ts";
-import { PlainView, TransactionView, type Value, type View } from "./views.ts";
+import { PlainView, TransactionView, type Value, type View, type Work } from "./views.ts";
 
 /** Further writes would only wait at the leader for a copy of the definition, and time out there. */
 const CONCURRENT_WRITES_MAX = 2 * DEFINITION_COPIES;
@@ -52,16 +53,25 @@ export class Store {
 
   /** Runs in the caller's transaction, or without one. */
   read<Result>(options: RecordOptions, work: (view: View) => Promise<Result>): Promise<Result> {
-    return options.tx === undefined ? work(new PlainView(this.client, options)) : this.#join(options.tx, work);
+    const { tx } = options;
+    return this.advising(tx === undefined ? work(new PlainView(this.client, options)) : this.#join(tx, work));
   }
 
   /** Runs in the caller's transaction, or in a new one. */
-  async write<Result>(
-    { key }: Pick<RecordKey, "key">,
-    options: RecordOptions,
-    work: (view: TransactionView) => Promise<Result>,
-  ): Promise<Result> {
-    if (options.tx !== undefined) return await this.#join(options.tx, async (view) => await work(view.writable()));
+  write<Result>(at: Pick<RecordKey, "key">, options: RecordOptions, work: Work<Result>): Promise<Result> {
+    const { tx } = options;
+    if (tx === undefined) return this.advising(this.#writeInTurn(at.key, options, work));
+    return this.advising(this.#join(tx, async (view) => await work(view.writable())));
+  }
+
+  /** If the call meets a damaged record or entry, its error says how to mend that. */
+  advising<Result>(call: Promise<Result>): Promise<Result> {
+    return call.catch((error: unknown) => {
+      throw withDamageAdvice(this, error);
+    });
+  }
+
+  async #writeInTurn<Result>(key: string, options: RecordOptions, work: Work<Result>): Promise<Result> {
     const { timeoutMs, signal } = options;
     // The default timeout does not limit the wait, so a bulk load may take any time.
     const deadlineAtMs = monotonicMs() + (timeoutMs ?? Infinity);
@@ -78,7 +88,7 @@ export class Store {
     );
   }
 
-  #join<Result>(tx: Transaction, work: (view: TransactionView) => Promise<Result>): Promise<Result> {
+  #join<Result>(tx: Transaction, work: Work<Result>): Promise<Result> {
     return TransactionView.of(tx, this.client, () => this.takeCopy()).inTurn(work);
   }
 

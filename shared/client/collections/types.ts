@@ -283,7 +283,7 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
     options?: RecordWriteOptions & { readonly ignoreUndefined?: Ignores | undefined },
   ): Promise<Output>;
 
-  /** Deletes a record with its index entries. */
+  /** Deletes a record with its index entries. Those of a damaged record stay until `repair`. */
   delete(id: Output["id"], options?: RecordOptions): Promise<{ readonly found: boolean }>;
 
   /**

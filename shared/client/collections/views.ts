@@ -56,6 +56,8 @@ export class PlainView implements View {
   }
 }
 
+export type Work<Result = unknown> = (view: TransactionView) => Promise<Result>;
+
 /** One run of a transaction. */
 export class TransactionView implements View {
   static readonly #ofCallers = new WeakMap<Transaction, TransactionView>();
@@ -129,6 +131,12 @@ export class TransactionView implements View {
       "TOO_LARGE",
       `${limit}: to load many records, use insertMany, or write them concurrently without tx`,
     );
+  }
+
+  /** Deletes a key whose read has failed, which would otherwise fail the commit. */
+  deleteUnread(key: string): void {
+    this.set(key, undefined);
+    Transaction.dropRead(this.#tx, key);
   }
 
   /** @param value Undefined deletes the key. */

@@ -1,6 +1,6 @@
 // Changes one record and its index entries in a transaction (I1, I2, I3). No other code changes a
 // record.
-import { KvError } from "../../errors.ts";
+import { isDamaged, KvError } from "../../errors.ts";
 import { type Fields, fieldsIn } from "../../json.ts";
 import { quotedKey } from "../../text.ts";
 import type { Seen } from "./definition.ts";
@@ -37,6 +37,31 @@ export async function writeRecord<After extends Value | undefined>(
     return await store.write(at, options, (view) => changeRecord(store, view, at, change));
   } catch (error) {
     throw withDetails(error, { id: at.id });
+  }
+}
+
+/**
+ * Also deletes a damaged record. Its entries are unknown, so they stay as strays until a `repair`.
+ * @returns whether there was a record
+ * @throws KvError with `details.id`
+ */
+export async function deleteRecord(store: Store, at: RecordKey, options: RecordOptions): Promise<boolean> {
+  try {
+    return await store.write(at, options, (view) => deleteIn(store, view, at));
+  } catch (error) {
+    throw withDetails(error, { id: at.id });
+  }
+}
+
+async function deleteIn(store: Store, view: TransactionView, at: RecordKey): Promise<boolean> {
+  try {
+    return (await changeRecord(store, view, at, () => undefined)).before !== undefined;
+  } catch (error) {
+    if (!isDamaged(error) || error.details["key"] !== at.key) throw error;
+    const { definition } = store;
+    definition.checkWritable(await definition.read(view));
+    view.deleteUnread(at.key);
+    return true;
   }
 }
 

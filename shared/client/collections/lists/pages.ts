@@ -75,7 +75,7 @@ export async function* iterate(
   let loop: Loop | undefined;
   try {
     do {
-      const page = await queries.list(query, { ...options, after, offset, limit: SCAN_LIMIT_DEFAULT });
+      const page = await store.advising(queries.list(query, { ...options, after, offset, limit: SCAN_LIMIT_DEFAULT }));
       after = page.next;
       offset = 0;
       if (after !== undefined) loop ??= new Loop(store.internals, page.range, options.reverse);
