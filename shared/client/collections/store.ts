@@ -46,9 +46,9 @@ export class Store {
     this.#keyBytesMax = KEY_BYTES_MAX - 1 - Buffer.byteLength(internals.prefix);
   }
 
-  /** Transactions take the copies of the definition in turn. */
+  /** Transactions take the copies in turn. Copy 0 is for queries, which would wait for their locks. */
   takeCopy(): number {
-    return (this.#copy = (this.#copy + 1) % DEFINITION_COPIES);
+    return (this.#copy = (this.#copy % (DEFINITION_COPIES - 1)) + 1);
   }
 
   /** Runs in the caller's transaction, or without one. */
