@@ -14,8 +14,11 @@ export function jsonIn(text: string): unknown {
 
 /** None if the text is not a JSON object. */
 export function fieldsIn(text: string): Fields {
-  const found = jsonIn(text);
-  return isObject(found) ? (found as Fields) : {};
+  return asFields(jsonIn(text));
+}
+
+export function asFields(json: unknown): Fields {
+  return isObject(json) ? (json as Fields) : {};
 }
 
 export function isObject(value: unknown): value is object {

@@ -85,9 +85,7 @@ class TenantRecords {
   async get(id: string, options: RecordOptions = NO_OPTIONS): Promise<Fields | null> {
     checkCall("get", options);
     const at = this.#at(id);
-    const value = await this.#store.read(options, async (view) =>
-      this.#store.fits(at.key) ? await view.get(at.key) : undefined,
-    );
+    const value = await this.#store.read(options, (view) => this.#store.readRecord(view, at));
     return value ? this.#decode({ at, text: value.text }) : null;
   }
 
@@ -272,8 +270,8 @@ class TenantRecords {
     return recordKey(this.#scope, id);
   }
 
-  #decode({ at, text }: StoredRecord): Fields {
-    return decode(this.#store.declaration.schema, at, text);
+  #decode({ at, text, json }: StoredRecord): Fields {
+    return decode(this.#store.declaration.schema, at, text, json);
   }
 }
 

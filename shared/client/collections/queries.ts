@@ -4,7 +4,7 @@
 // move within the page does not hide it. And a result only counts if the definition was the same
 // before and after its entries were read, because `prune` may have begun to delete them.
 import { KvError } from "../../errors.ts";
-import { type Fields, fieldsIn } from "../../json.ts";
+import { asFields, type Fields, jsonIn } from "../../json.ts";
 import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../limits.ts";
 import { compareKeys } from "../../model/record.ts";
 import type { CommitOptions } from "../options.ts";
@@ -225,10 +225,11 @@ export class Queries {
     const listed = named.map((at, place) => {
       const text = values[place]?.text;
       if (text === undefined) return undefined;
-      const fields = fieldsIn(text);
+      const json = jsonIn(text);
+      const fields = asFields(json);
       if (!groupsOf(at.scope, fields, index).some((prefix) => range.prefixes.has(prefix))) return undefined;
       const sortKey = sortKeyOf(at.id, fields, index);
-      return isWithin(range, sortKey) ? { at, text, sortKey } : undefined;
+      return isWithin(range, sortKey) ? { at, text, json, sortKey } : undefined;
     });
     return listed.filter((record) => record !== undefined);
   }

@@ -21,10 +21,17 @@ export interface Encoded {
   readonly record: Fields;
 }
 
-/** @throws KvError INVALID_VALUE */
-export function decode(schema: StandardSchema, { key, id }: RecordKey, text: string): Fields {
+/**
+ * @param json The parsed text, if the caller needs it no more.
+ * @throws KvError INVALID_VALUE
+ */
+export function decode(
+  schema: StandardSchema,
+  { key, id }: RecordKey,
+  text: string,
+  json: unknown = jsonIn(text),
+): Fields {
   try {
-    const json = jsonIn(text);
     if (json === undefined) throw notJson(key);
     const record = validated(schema, key, json);
     if (!isObject(record) || !("id" in record) || record.id !== id)
@@ -46,7 +53,10 @@ function normalized(schema: StandardSchema, at: RecordKey, text: string): Fields
 
 /** @throws KvError INVALID_VALUE, or BAD_REQUEST if JSON cannot hold the value */
 export function encode(schema: StandardSchema, at: RecordKey, value: Fields): Encoded {
-  const stored = throughJson(schema, at, throughJson(schema, at, value).record, OUTPUT_ADVICE);
+  const given = throughJson(schema, at, value, toJson(at.key, value));
+  const output = toJson(at.key, given.record);
+  if (output === given.text) return given;
+  const stored = throughJson(schema, at, given.record, output, OUTPUT_ADVICE);
   const again = JSON.stringify(stored.record);
   if (again === stored.text) return stored;
   const [written, read] = [fieldsIn(stored.text), fieldsIn(again)];
@@ -57,8 +67,7 @@ export function encode(schema: StandardSchema, at: RecordKey, value: Fields): En
 }
 
 /** @param otherwise The advice if the schema also refuses the value as it is. */
-function throughJson(schema: StandardSchema, at: RecordKey, value: Fields, otherwise?: string): Encoded {
-  const text = toJson(at.key, value);
+function throughJson(schema: StandardSchema, at: RecordKey, value: Fields, text: string, otherwise?: string): Encoded {
   try {
     return { text, record: decode(schema, at, text) };
   } catch (error) {
@@ -77,7 +86,8 @@ export function encodePatch(schema: StandardSchema, at: RecordKey, text: string,
   if ("id" in patch && patch["id"] !== at.id) throw badRequest("an id cannot change: delete the record, and insert it");
   const stored = fieldsIn(text);
   const old = normalized(schema, at, text);
-  const wanted = fieldsIn(encode(schema, at, { ...(old ?? stored), ...patch, id: at.id }).text);
+  const whole = encode(schema, at, { ...(old ?? stored), ...patch, id: at.id });
+  const wanted = fieldsIn(whole.text);
   const names = Object.keys({ ...old, ...wanted, ...patch });
   // The schema may read another stored value as this one. An equal object may have newer fields.
   const isSet = (name: string): boolean =>
@@ -88,6 +98,7 @@ export function encodePatch(schema: StandardSchema, at: RecordKey, text: string,
   for (const added of [unstored.filter((name) => Object.hasOwn(patch, name)), unstored]) {
     const replaced = [...names.filter(isChanged), ...added].map((name) => [name, wanted[name]]);
     const patched = JSON.stringify({ ...stored, ...Object.fromEntries(replaced) });
+    if (patched === whole.text) return whole;
     const record = unlessInvalid(() => decode(schema, at, patched));
     if (record && isSameJson(jsonIn(JSON.stringify(record)), wanted)) return { text: patched, record };
   }

@@ -1,7 +1,7 @@
 // What a collection and its tenants share: the client, the definition, and the turns of its writes.
 import { assert } from "../../assert.ts";
 import { KvError } from "../../errors.ts";
-import { fieldsIn } from "../../json.ts";
+import { asFields, jsonIn } from "../../json.ts";
 import { KEY_BYTES_MAX, RECORD_ENTRIES_MAX } from "../../limits.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { quotedKey } from "../../text.ts";
@@ -23,6 +23,8 @@ const CONCURRENT_WRITES_MAX = 2 * DEFINITION_COPIES;
 export interface StoredRecord {
   readonly at: RecordKey;
   readonly text: string;
+  /** The parsed text, if a query has needed it. */
+  readonly json?: unknown;
 }
 
 export class Store {
@@ -93,7 +95,8 @@ export class Store {
   }
 
   fits(key: string): boolean {
-    return Buffer.byteLength(key) <= this.#keyBytesMax;
+    // A UTF-16 unit takes at most three bytes.
+    return 3 * key.length <= this.#keyBytesMax || Buffer.byteLength(key) <= this.#keyBytesMax;
   }
 
   /** @throws KvError TOO_LARGE */
@@ -108,6 +111,10 @@ export class Store {
   }
 
   /** An id that is too long for a key has no record. */
+  readRecord(view: View, { key }: RecordKey): Promise<Value | undefined> {
+    return this.fits(key) ? view.get(key) : Promise.resolve(undefined);
+  }
+
   async readRecords(view: View, records: readonly RecordKey[]): Promise<(Value | undefined)[]> {
     const values = (await view.getMany(records.map(({ key }) => key).filter((key) => this.fits(key)))).values();
     return records.map(({ key }) => (this.fits(key) ? values.next().value : undefined));
@@ -115,8 +122,10 @@ export class Store {
 
   /** The record that an entry names, if it really has that entry (I4). If not, that is stray. */
   async ownerOf(view: View, index: StoredIndex, key: string, at: RecordKey): Promise<StoredRecord | undefined> {
-    const text = (await this.readRecords(view, [at]))[0]?.text;
-    return text !== undefined && entriesOf(at, fieldsIn(text), [index]).has(key) ? { at, text } : undefined;
+    const text = (await this.readRecord(view, at))?.text;
+    if (text === undefined) return undefined;
+    const json = jsonIn(text);
+    return entriesOf(at, asFields(json), [index]).has(key) ? { at, text, json } : undefined;
   }
 
   /** Reads an entry of a record. `rival` is another record that has the same unique value. */

@@ -72,7 +72,7 @@ export async function changeRecord<After extends Value | undefined>(
   at: RecordKey,
   change: Change<After>,
 ): Promise<Replaced<After>> {
-  const [seen, [before]] = await Promise.all([store.definition.read(view), store.readRecords(view, [at])]);
+  const [seen, before] = await Promise.all([store.definition.read(view), store.readRecord(view, at)]);
   store.definition.checkWritable(seen);
   const replaced = { before, after: change(before, seen) };
   if (replaced.after !== before) await replace(store, view, at, seen, replaced);

@@ -106,10 +106,10 @@ function selectorOf({ filter, offset = 0 }: PageOptions): (record: Fields) => bo
 
 export function tryDecode(
   { declaration }: Store,
-  { at, text }: StoredRecord,
+  { at, text, json }: StoredRecord,
 ): { readonly record?: Fields; readonly error?: unknown } {
   try {
-    return { record: decode(declaration.schema, at, text) };
+    return { record: decode(declaration.schema, at, text, json) };
   } catch (error) {
     return { error };
   }

@@ -20,7 +20,7 @@ export const COLLECTIONS: Table = {
     ["I7-change", "commit.check(key, copies[copy]?.version ?? null)", "undefined"],
   ],
   "shared/client/collections/views.ts": [["I2-turns", "this.#lastCall.then(run, run)", "run()"]],
-  "shared/client/collections/store.ts": [["I4-owner", "entriesOf(at, fieldsIn(text), [index]).has(key)", "true"]],
+  "shared/client/collections/store.ts": [["I4-owner", "entriesOf(at, asFields(json), [index]).has(key)", "true"]],
   "shared/client/collections/queries.ts": [
     ["I4", "range.prefixes.has(prefix)", "true"],
     ["I4-scanned", "scannedPart(range, page, reverse)", "range"],
