@@ -30,7 +30,7 @@ import type {
 } from "./types.ts";
 import { clear, prepare, prune, rewrite } from "./upkeep.ts";
 import { type Expiry, textOf } from "./views.ts";
-import { deleteRecord, duplicate, type Insertion, writeRecord } from "./write.ts";
+import { deleteRecord, duplicate, type Insertion, insertRecord, writeRecord, writeWithId } from "./write.ts";
 import { insertMany } from "./writes/insert-many.ts";
 import { type Patch, upsert } from "./writes/upsert.ts";
 
@@ -108,9 +108,9 @@ class TenantRecords {
   async insert(value: unknown, options: RecordWriteOptions = NO_OPTIONS): Promise<Fields> {
     checkCall("insert", options);
     if (!options.tx) noticeWrite(this.#store.internals.finder, "collection.insert");
-    const { at, record, change } = this.#insertion(value, options);
-    await writeRecord(this.#store, at, options, change);
-    return record;
+    const insertion = this.#insertion(value, options);
+    await writeWithId(this.#store, insertion.at, options, (view) => insertRecord(this.#store, view, insertion));
+    return insertion.record;
   }
 
   async insertMany(records: unknown, options: UpkeepOptions = NO_OPTIONS): Promise<{ readonly inserted: number }> {
@@ -190,7 +190,8 @@ class TenantRecords {
   async delete(id: string, options: RecordOptions = NO_OPTIONS): Promise<{ readonly found: boolean }> {
     checkCall("delete", options);
     if (!options.tx) noticeWrite(this.#store.internals.finder, "collection.delete");
-    return { found: await deleteRecord(this.#store, this.#at(id), options) };
+    const at = this.#at(id);
+    return { found: await writeWithId(this.#store, at, options, (view) => deleteRecord(this.#store, view, at)) };
   }
 
   list(name: string, where: unknown, options: PageOptions = NO_OPTIONS): Promise<RecordPage<Fields>> {

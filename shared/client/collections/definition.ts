@@ -19,7 +19,7 @@ import {
   rootOf,
   type StoredIndex,
 } from "./format.ts";
-import { PlainView, type Value, type View } from "./views.ts";
+import { PlainView, type TransactionView, type Value, type View } from "./views.ts";
 
 const EMPTY: Definition = { format: FORMAT, minVersion: 0, maxVersion: 0, lastNumber: 0, indexes: [] };
 
@@ -38,6 +38,10 @@ export class StoredDefinition {
   readonly #root: string;
   /** The last text that was parsed, because every write and every list reads it. */
   #parsed: (Omit<Seen, "version"> & { readonly text: string }) | undefined;
+  /** The copy that was last seen. All have its version, unless an import or restore wrote them. */
+  #latest: Value | undefined;
+  /** By copy, as they were seen since the last change. */
+  #copies: (Value | undefined)[] = [];
 
   constructor(client: Client, declaration: Declaration) {
     this.#client = client;
@@ -47,9 +51,27 @@ export class StoredDefinition {
 
   /** @throws KvError NOT_READY, OUTDATED */
   async read(view: View): Promise<Seen> {
-    const seen = this.#parse(await view.get(definitionKey(this.#root, view.copy)));
+    const value = await view.get(definitionKey(this.#root, view.copy));
+    this.#remember(view.copy, value);
+    const seen = this.#parse(value);
     if (seen) return seen;
     throw this.#notReady("has no stored definition");
+  }
+
+  /** Lets a write assume that the definition is unchanged. No refusal may rest on that. */
+  assumeIn(view: TransactionView): void {
+    const known = this.#copies[view.copy] ?? this.#latest;
+    const parsed = this.#parsed;
+    if (!known || known.text !== parsed?.text || parsed.definition.minVersion > this.#declaration.version) return;
+    const isReady = this.#declaration.indexes.every(({ name }) => parsed.own.get(name)?.ready);
+    if (isReady) view.assume(definitionKey(this.#root, view.copy), known);
+  }
+
+  #remember(copy: number, value: Value | undefined): void {
+    const known = this.#copies[copy];
+    if (value?.text !== this.#latest?.text || (known && known.version !== value?.version)) this.#copies = [];
+    this.#copies[copy] = value;
+    this.#latest = value;
   }
 
   /** @throws KvError NOT_READY, OUTDATED */
@@ -86,8 +108,10 @@ export class StoredDefinition {
     this.#checkVersion(now.definition);
     const definition = { ...changed(now), maxVersion: Math.max(now.definition.maxVersion, this.#declaration.version) };
     const text = JSON.stringify(definition);
-    if (isWhole && text === copies[0]?.text) return now;
-    return { definition, own: this.#ownOf(definition), version: await this.#commit(copies, text, limits) };
+    const unchanged = isWhole && text === copies[0]?.text ? copies[0] : undefined;
+    const value = unchanged ?? { text, expiry: {}, version: await this.#commit(copies, text, limits) };
+    this.#remember(0, value);
+    return this.#parse(value) as Seen;
   }
 
   notBuilt({ name }: DeclaredIndex): KvError {

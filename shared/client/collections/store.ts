@@ -79,15 +79,21 @@ export class Store {
     const deadlineAtMs = monotonicMs() + (timeoutMs ?? Infinity);
     const patience = { deadlineAtMs, signal, outageMs: timeoutMs ?? this.internals.timeoutMs };
     const { finder, gate, prefix } = this.internals;
-    const client = continuing(this.client, gate);
-    const transact = (): Promise<Result> =>
-      runTransaction(client, (tx) => work(new TransactionView(tx, this.takeCopy())), limitsOf(options));
+    const transact = (): Promise<Result> => this.#transact(work, options);
     // The writes of one record take turns, because all but one would conflict.
     return await gate.hold(patience.outageMs, () =>
       inQueue(finder, { name: prefix + key, runningMax: 1 }, patience, () =>
         inQueue(finder, { name: prefix + this.root, runningMax: CONCURRENT_WRITES_MAX }, patience, transact),
       ),
     );
+  }
+
+  /** All runs use one copy of the definition, so the second corrects what the first has assumed. */
+  #transact<Result>(work: Work<Result>, options: RecordOptions): Promise<Result> {
+    const client = continuing(this.client, this.internals.gate);
+    const copy = this.takeCopy();
+    let runs = 0;
+    return runTransaction(client, (tx) => work(new TransactionView(tx, copy, runs++ === 0)), limitsOf(options));
   }
 
   #join<Result>(tx: Transaction, work: Work<Result>): Promise<Result> {

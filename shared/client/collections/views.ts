@@ -4,7 +4,7 @@ import { isObject } from "../../json.ts";
 import { ATOMIC_KEYS_MAX } from "../../limits.ts";
 import { Atomic } from "../atomic.ts";
 import { mismatchOf } from "../connection/client-internals.ts";
-import type { Entry } from "../entry.ts";
+import { Entry } from "../entry.ts";
 import type { CommitOptions, OperationOptions } from "../options.ts";
 import { Transaction } from "../transaction.ts";
 import type { Client } from "./client.ts";
@@ -62,13 +62,16 @@ export type Work<Result = unknown> = (view: TransactionView) => Promise<Result>;
 export class TransactionView implements View {
   static readonly #ofCallers = new WeakMap<Transaction, TransactionView>();
   readonly copy: number;
+  /** True in the first run of a write that has a transaction of its own. */
+  readonly mayAssume: boolean;
   /** How many keys the commit may change. */
   keysMax: number = ATOMIC_KEYS_MAX;
   readonly #tx: Transaction;
   #lastCall: Promise<unknown> | undefined;
   #calls = 0;
 
-  constructor(tx: Transaction, copy: number) {
+  constructor(tx: Transaction, copy: number, mayAssume = false) {
+    this.mayAssume = mayAssume;
     this.#tx = tx;
     this.copy = copy;
   }
@@ -114,6 +117,16 @@ export class TransactionView implements View {
 
   getMany(keys: readonly string[]): Promise<(Value | undefined)[]> {
     return Promise.all(keys.map((key) => this.get(key)));
+  }
+
+  /**
+   * Saves a read, if this run may. The commit validates the value, so a wrong one costs a run.
+   * @param value Undefined: the key is absent.
+   */
+  assume(key: string, value?: Value): void {
+    if (!this.mayAssume) return;
+    const entry = value?.version === undefined ? null : new Entry({ key, version: value.version, value: value.text });
+    Transaction.assume(this.#tx, key, entry);
   }
 
   /** @throws KvError if the transaction has ended, before a write can fail for another reason */

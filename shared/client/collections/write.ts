@@ -9,7 +9,7 @@ import { reportMove } from "./loops.ts";
 import { type Encoded, withDetails } from "./record-codec.ts";
 import type { Store } from "./store.ts";
 import type { RecordOptions } from "./types.ts";
-import { isSameExpiry, type TransactionView, type Value } from "./views.ts";
+import { isSameExpiry, type TransactionView, type Value, type Work } from "./views.ts";
 
 interface Replaced<After extends Value | undefined = Value | undefined> {
   readonly before: Value | undefined;
@@ -27,33 +27,38 @@ export interface Insertion extends Encoded {
 }
 
 /** @throws KvError with `details.id` */
-export async function writeRecord<After extends Value | undefined>(
+export async function writeWithId<Result>(
+  store: Store,
+  at: RecordKey,
+  options: RecordOptions,
+  work: Work<Result>,
+): Promise<Result> {
+  try {
+    return await store.write(at, options, work);
+  } catch (error) {
+    throw withDetails(error, { id: at.id });
+  }
+}
+
+export function writeRecord<After extends Value | undefined>(
   store: Store,
   at: RecordKey,
   options: RecordOptions,
   change: Change<After>,
 ): Promise<Replaced<After>> {
-  try {
-    return await store.write(at, options, (view) => changeRecord(store, view, at, change));
-  } catch (error) {
-    throw withDetails(error, { id: at.id });
-  }
+  return writeWithId(store, at, options, (view) => changeRecord(store, view, at, change));
+}
+
+export function insertRecord(store: Store, view: TransactionView, { at, change }: Insertion): Promise<unknown> {
+  if (store.fits(at.key)) view.assume(at.key);
+  return changeRecord(store, view, at, change);
 }
 
 /**
  * Also deletes a damaged record. Its entries are unknown, so they stay as strays until a `repair`.
  * @returns whether there was a record
- * @throws KvError with `details.id`
  */
-export async function deleteRecord(store: Store, at: RecordKey, options: RecordOptions): Promise<boolean> {
-  try {
-    return await store.write(at, options, (view) => deleteIn(store, view, at));
-  } catch (error) {
-    throw withDetails(error, { id: at.id });
-  }
-}
-
-async function deleteIn(store: Store, view: TransactionView, at: RecordKey): Promise<boolean> {
+export async function deleteRecord(store: Store, view: TransactionView, at: RecordKey): Promise<boolean> {
   try {
     return (await changeRecord(store, view, at, () => undefined)).before !== undefined;
   } catch (error) {
@@ -72,6 +77,7 @@ export async function changeRecord<After extends Value | undefined>(
   at: RecordKey,
   change: Change<After>,
 ): Promise<Replaced<After>> {
+  store.definition.assumeIn(view);
   const [seen, before] = await Promise.all([store.definition.read(view), store.readRecord(view, at)]);
   store.definition.checkWritable(seen);
   const replaced = { before, after: change(before, seen) };
@@ -98,6 +104,7 @@ async function replace(
 
   // Another record may have a unique entry, and an unfinished index may lack an old one.
   const unsure = [...changing].filter(([key, { unique, ready }]) => unique || (!ready && !wanted.has(key)));
+  for (const [key] of unsure) if (!old.has(key)) view.assume(key);
   const found = await Promise.all(unsure.map(([key, index]) => store.readEntry(view, at, key, index)));
   for (const { key, index, value, rival } of found) {
     if (rival && !old.has(key)) throw duplicate(store, index.name, seen.own.get(index.name) === index);

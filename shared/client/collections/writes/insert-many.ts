@@ -15,7 +15,7 @@ import { withDetails } from "../record-codec.ts";
 import type { Store } from "../store.ts";
 import type { UpkeepOptions } from "../types.ts";
 import type { TransactionView } from "../views.ts";
-import { changeRecord, type Insertion } from "../write.ts";
+import { type Insertion, insertRecord } from "../write.ts";
 
 const RUNNING_BATCHES_MAX = 8;
 /** How long the records of a slow source wait for a full batch. */
@@ -213,10 +213,10 @@ function claimsOf({ at, text }: Insertion, unique: readonly StoredIndex[]): stri
  */
 async function insertLeading(store: Store, view: TransactionView, records: readonly Insertion[]): Promise<number> {
   view.keysMax = ATOMIC_BATCH_KEYS;
-  await prefetch(store, view, records);
-  for (const [place, { at, change }] of records.entries())
+  if (!view.mayAssume) await prefetch(store, view, records);
+  for (const [place, record] of records.entries())
     try {
-      await changeRecord(store, view, at, change);
+      await insertRecord(store, view, record);
     } catch (error) {
       if (place === 0) throw error;
       return place;

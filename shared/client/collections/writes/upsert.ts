@@ -35,8 +35,10 @@ export async function upsert(
   let { at } = insertion;
   try {
     return await store.write({ key }, options, async (view) => {
+      store.definition.assumeIn(view);
       const found = await queries.find(view, { ...query, spelt: [values] });
       ({ at } = found ?? insertion);
+      if (!found && store.fits(at.key)) view.assume(at.key);
       const { after } = await changeRecord(store, view, at, (before, seen) =>
         found && before ? patch(at, before) : { ...insertion.change(before, seen), record: insertion.record },
       );
