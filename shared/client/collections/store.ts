@@ -16,6 +16,7 @@ import { DEFINITION_COPIES, entriesOf, type RecordKey, recordKey, rootOf, type S
 import { inQueue } from "./turns.ts";
 import type { RecordOptions } from "./types.ts";
 import { PlainView, TransactionView, type Value, type View, type Work } from "./views.ts";
+import { QueuedWrite, type WriteOptions } from "./writes/shared-commits.ts";
 
 /** Further writes would only wait at the leader for a copy of the definition, and time out there. */
 const CONCURRENT_WRITES_MAX = 2 * DEFINITION_COPIES;
@@ -60,7 +61,7 @@ export class Store {
   }
 
   /** Runs in the caller's transaction, or in a new one. */
-  write<Result>(at: Pick<RecordKey, "key">, options: RecordOptions, work: Work<Result>): Promise<Result> {
+  write<Result>(at: Pick<RecordKey, "key">, options: WriteOptions, work: Work<Result>): Promise<Result> {
     const { tx } = options;
     if (tx === undefined) return this.advising(this.#writeInTurn(at.key, options, work));
     return this.advising(this.#join(tx, async (view) => await work(view.writable())));
@@ -73,19 +74,20 @@ export class Store {
     });
   }
 
-  async #writeInTurn<Result>(key: string, options: RecordOptions, work: Work<Result>): Promise<Result> {
+  #writeInTurn<Result>(key: string, options: WriteOptions, work: Work<Result>): Promise<Result> {
     const { timeoutMs, signal } = options;
     // The default timeout does not limit the wait, so a bulk load may take any time.
     const deadlineAtMs = monotonicMs() + (timeoutMs ?? Infinity);
     const patience = { deadlineAtMs, signal, outageMs: timeoutMs ?? this.internals.timeoutMs };
     const { finder, gate, prefix } = this.internals;
-    const transact = (): Promise<Result> => this.#transact(work, options);
-    // The writes of one record take turns, because all but one would conflict.
-    return await gate.hold(patience.outageMs, () =>
-      inQueue(finder, { name: prefix + key, runningMax: 1 }, patience, () =>
-        inQueue(finder, { name: prefix + this.root, runningMax: CONCURRENT_WRITES_MAX }, patience, transact),
-      ),
-    );
+    const ofCollection = { name: prefix + this.root, runningMax: CONCURRENT_WRITES_MAX };
+    const transact = <Ended>(run: Work<Ended>): Promise<Ended> =>
+      inQueue(finder, ofCollection, patience, () => this.#transact(run, options));
+    return gate.hold(patience.outageMs, () => {
+      const write = new QueuedWrite(this.internals, key, options, work);
+      // The writes of one record take turns, because all but one would conflict.
+      return write.settle(inQueue(finder, { name: prefix + key, runningMax: 1 }, patience, () => write.run(transact)));
+    });
   }
 
   /** All runs use one copy of the definition, so the second corrects what the first has assumed. */

@@ -1,7 +1,13 @@
 // The two ways in which a collection sees its keys: by plain reads, or within a transaction.
 import { badRequest, KvError } from "../../errors.ts";
 import { isObject } from "../../json.ts";
-import { ATOMIC_KEYS_MAX } from "../../limits.ts";
+import {
+  ATOMIC_BATCH_BYTES,
+  ATOMIC_BATCH_KEYS,
+  ATOMIC_KEYS_MAX,
+  KEY_BYTES_MAX,
+  RECORD_ENTRIES_MAX,
+} from "../../limits.ts";
 import { Atomic } from "../atomic.ts";
 import { mismatchOf } from "../connection/client-internals.ts";
 import { Entry } from "../entry.ts";
@@ -69,6 +75,8 @@ export class TransactionView implements View {
   readonly #tx: Transaction;
   #lastCall: Promise<unknown> | undefined;
   #calls = 0;
+  /** At least the size of all changes so far, including those of the same key. */
+  #bytes = 0;
 
   constructor(tx: Transaction, copy: number, mayAssume = false) {
     this.mayAssume = mayAssume;
@@ -146,6 +154,12 @@ export class TransactionView implements View {
     );
   }
 
+  /** Whether a write of any record may join the commit. It can replace all of its entries. */
+  get hasCapacity(): boolean {
+    const keys = Transaction.writtenBy(this.#tx).size;
+    return keys + 2 * RECORD_ENTRIES_MAX < ATOMIC_BATCH_KEYS && this.#bytes < ATOMIC_BATCH_BYTES;
+  }
+
   /** Deletes a key whose read has failed, which would otherwise fail the commit. */
   deleteUnread(key: string): void {
     this.set(key, undefined);
@@ -156,6 +170,7 @@ export class TransactionView implements View {
   set(key: string, value: Value | undefined): void {
     if (value) this.#tx.put(key, value.text, value.expiry);
     else this.#tx.delete(key);
+    this.#bytes += KEY_BYTES_MAX + 3 * (value?.text.length ?? 0);
   }
 }
 

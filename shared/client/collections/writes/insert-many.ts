@@ -148,6 +148,7 @@ class Load {
 
   async #commit(batch: Batch): Promise<void> {
     const store = this.#store;
+    const options = { ...limitsOf(this.#options), isBatch: true } as const;
     const insertRest = async (view: TransactionView): Promise<void> => {
       batch.sent = 0;
       batch.sent = await insertLeading(store, view, batch.records.slice(batch.stored));
@@ -155,7 +156,7 @@ class Load {
     try {
       while (batch.stored < batch.records.length) {
         const { at } = batch.records[batch.stored] as Insertion;
-        const write = (): Promise<void> => untracked(() => store.write(at, limitsOf(this.#options), insertRest));
+        const write = (): Promise<void> => untracked(() => store.write(at, options, insertRest));
         await (this.#delaysClose ? store.internals.gate.continue(write) : write());
         batch.stored += batch.sent;
       }

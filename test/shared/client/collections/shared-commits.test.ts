@@ -1,0 +1,110 @@
+// Writes that assume their reads, and concurrent writes of one record that share a commit.
+import { AsyncLocalStorage } from "node:async_hooks";
+import fc from "fast-check";
+import { expect, test, vi } from "vitest";
+import { type ErrorCode, KvError } from "../../../../shared/errors.ts";
+import type { Fields } from "../../../../shared/json.ts";
+import { LONG } from "../../../support/long.ts";
+import { aroundCommits, declared, EMAIL, kv, names, prepared, stored, UNIQUE, type Users, useStore } from "./users.ts";
+
+useStore();
+
+const bump = ({ runs = 0 }: Fields): Fields => ({ runs: Number(runs) + 1 });
+const endOf = (call: Promise<unknown>): Promise<unknown> => call.catch((error: unknown) => (error as KvError).code);
+
+/** A collection with the record `a`, and a count of its commits. The first ones fail with the codes. */
+async function counting(...codes: ErrorCode[]): Promise<{ users: Users; commits: () => number }> {
+  await (await prepared({})).insert({ id: "a" });
+  let commits = 0;
+  const client = aroundCommits(async (commit) => {
+    const code = codes[commits++];
+    if (code === undefined) return await commit();
+    if (code === "LOST") await commit();
+    throw new KvError(code, "planted");
+  });
+  return { users: declared({}, client), commits: () => commits };
+}
+
+test("an insert reads nothing, and one insert pays for a changed definition", async () => {
+  const users = await prepared(UNIQUE);
+  const get = vi.spyOn(kv, "get");
+  for (const email of names(33)) await users.insert({ email });
+  expect(get).not.toHaveBeenCalled();
+  const later = await prepared({ indexes: { all: {} } });
+  await users.insert({ email: "first" });
+  get.mockClear();
+  await users.insert({ email: "second" });
+  expect(get).not.toHaveBeenCalled();
+  expect(await later.count("all", {})).toBe(35);
+});
+
+test("a write is not refused for a definition that it has only remembered", async () => {
+  await prepared({});
+  const users = declared(UNIQUE);
+  const upsert = () => users.upsert("email", { email: "a" }, { insert: { email: "a" }, update: {} });
+  expect(await endOf(upsert())).toBe("NOT_READY");
+  await prepared(UNIQUE);
+  expect(await upsert()).toMatchObject({ email: "a" });
+});
+
+test("concurrent writes of one record end as if each had awaited the one before", async () => {
+  const users = await prepared({ unique: EMAIL, indexes: { tags: { by: ["tags"], sort: ["runs"] } } });
+  const writes: ((records: ReturnType<Users["tenant"]>) => Promise<unknown>)[] = [
+    (records) => records.insert({ id: "a", email: "new" }),
+    (records) => records.put({ id: "a", tags: names(49) }),
+    (records) => records.put({ id: "a", email: "gone" }, { expiresAt: new Date(1) }),
+    (records) => records.update("a", bump),
+    (records) => records.update("a", { email: "taken" }),
+    (records) => records.update("a", { email: "free" }),
+    (records) => records.update("a", () => ({ runs: Number.NaN })),
+    (records) => records.update("a", bump, { signal: AbortSignal.abort() }),
+    (records) => records.delete("a"),
+  ];
+  let tenants = 0;
+  const run = async (program: typeof writes, awaitsEach: boolean): Promise<unknown> => {
+    const name = `t${tenants++}`;
+    await users.tenant(name).insert({ id: "b", email: "taken" });
+    const ends: Promise<unknown>[] = [];
+    for (const write of program) {
+      ends.push(endOf(write(users.tenant(name))));
+      if (awaitsEach) await ends.at(-1);
+    }
+    const results = await Promise.all(ends);
+    return [results, JSON.parse(JSON.stringify(await stored(`users:${name}:`)).replaceAll(`:${name}:`, ""))];
+  };
+  const programs = fc.array(fc.constantFrom(...writes), { minLength: 6 });
+  const property = fc.asyncProperty(programs, async (program) => {
+    expect(await run(program, false)).toEqual(await run(program, true));
+  });
+  await fc.assert(property, { numRuns: LONG ? 500 : 15 });
+});
+
+test("fifty updates share one commit, each in its caller's asynchronous context", async () => {
+  const { users, commits } = await counting();
+  const request = new AsyncLocalStorage<string>();
+  const update = () => users.update("a", () => ({ by: request.getStore() }));
+  const records = await Promise.all(names(50).map((name) => request.run(name, update)));
+  request.disable();
+  expect([records, commits()]).toEqual([names(50).map((by) => ({ id: "a", by })), 1]);
+});
+
+test.each([{ timeoutMs: 60_000 }, { signal: new AbortController().signal }, { ttlMs: 86_400_000 }])(
+  "a write with %o has a commit of its own, in its place",
+  async (own) => {
+    const { users, commits } = await counting();
+    const records = await Promise.all([{}, {}, own, {}, {}].map((options) => users.update("a", bump, options)));
+    expect([records.map((record) => record?.["runs"]), commits()]).toEqual([[1, 2, 3, 4, 5], 3]);
+  },
+);
+
+test("an unknown outcome reaches all writes of that commit, and no later one", async () => {
+  const { users } = await counting("LOST");
+  const ends = await Promise.all(names(65).map(() => endOf(users.update("a", bump))));
+  expect(ends).toEqual([...names(64).fill("LOST"), { id: "a", runs: 65 }]);
+});
+
+test("after a refused commit, each write gets its own answer", async () => {
+  const { users } = await counting("DISK_FULL", "DISK_FULL");
+  const ends = await Promise.all([users.update("a", bump), users.delete("a")].map(endOf));
+  expect(ends).toEqual(["DISK_FULL", { found: true }]);
+});
