@@ -74,7 +74,7 @@ test("values and bounds are converted for each group of anyOf", async () => {
     schema: schemaOf(({ id, tags, title, age }) => ({ id, tags: lower(tags), title: lower(title), age })),
     indexes: { ...TAGS.indexes, age: { by: ["tags"], sort: ["age"] } },
   });
-  await users.insertMany([..."abc"].map((id, age) => ({ id, tags: id, title: `Why ${id}`, age })));
+  await users.insertMany(["a", "b", "c"].map((id, age) => ({ id, tags: id, title: `Why ${id}`, age })));
   const where = { tags: anyOf(["none", "A", "a", "C"]) };
   expect(idsOf(await users.list("tags", where, { startsWith: "WHY" }))).toEqual(["a", "c"]);
   expect(idsOf(await users.list("tags", where, { offset: 1 }))).toEqual(["c"]);
