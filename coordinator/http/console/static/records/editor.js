@@ -147,7 +147,7 @@ class Editor {
     const parts =
       stored === null
         ? [el("p", "This record was deleted meanwhile, or has expired. Save again to insert it, without an expiry.")]
-        : [el("p", "Another client has changed this record:"), changesOf(this.#before, stored), el("p", advice)];
+        : [el("p", "This record has changed since you opened it:"), changesOf(this.#before, stored), el("p", advice)];
     this.#notice.replaceChildren(el("div.banner", { tabIndex: 0 }, ...parts));
   }
 

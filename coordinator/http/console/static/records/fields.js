@@ -75,7 +75,7 @@ function fieldInput([name, value], at) {
   };
   const label = el("label", { for: control.id }, keyText(name) || '""');
   return {
-    element: el("div.record-field", label, el("span.muted.small", type), control),
+    element: el("div.record-field", label, el("span.muted.small", type === "string" ? "text" : type), control),
     member: () => `${JSON.stringify(name)}:${json()}`,
   };
 }
@@ -91,7 +91,7 @@ function textInput(value, type, isFixed) {
   const onkeydown = (event) => {
     if (event.key !== "Enter" || event.shiftKey || event.isComposing || area.value.includes("\n")) return;
     event.preventDefault();
-    area.form.requestSubmit();
+    if (!event.repeat) area.form.requestSubmit();
   };
   const readOnly = isFixed || viewer.readOnly;
   const props = { value, rows, readOnly, onkeydown, spellcheck: false, autocapitalize: "off" };

@@ -28,6 +28,8 @@ let place = currentPlace();
 let indexes = [];
 /** The number of the latest read. Earlier reads do not show their results. */
 let attempt = 0;
+/** The place whose total was requested. The nodes walk its keys for that. */
+let counted;
 
 byId("records").append(
   collectionsPanel,
@@ -122,7 +124,7 @@ function showPage(page) {
   previous.ariaDisabled = String(starts.length === 1);
   next.ariaDisabled = String(page.next === undefined);
   if (page.next === undefined) total.textContent = plural(following.skipped, "record");
-  else if (total.textContent === "") void showTotal(page.prefix);
+  else if (counted !== place) void showTotal(page.prefix);
 }
 
 function emptyNote(skipped) {
@@ -133,9 +135,9 @@ function emptyNote(skipped) {
 
 /** Counting takes longer than a page, so the table neither waits for it nor needs it. */
 async function showTotal(prefix) {
-  const counted = place;
+  const own = (counted = place);
   const size = await call("GET", `/usage?${new URLSearchParams({ prefix, limit: "1" })}`).catch(() => undefined);
-  if (size && counted === place) total.textContent ||= about(plural(size.keys, "record"), size.exact);
+  if (size && own === place) total.textContent ||= about(plural(size.keys, "record"), size.exact);
 }
 
 async function open(key) {
@@ -143,6 +145,7 @@ async function open(key) {
   const done = await editRecord(key);
   if (done === undefined) return;
   total.textContent = "";
+  counted = undefined;
   await read(starts);
   news.textContent = done;
   if (document.activeElement !== document.body) return;
