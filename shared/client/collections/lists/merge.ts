@@ -1,4 +1,4 @@
-// Reads the entries of one or several groups in one order: a k-way merge of their scans.
+// Reads the entries of one or several groups in one order: a k-way merge of their scans (I9).
 //
 // Each group first supplies a small share of the wanted entries. Then only those groups are read
 // further that could still have one of them. So a page of 200 groups does not cost 200 pages.

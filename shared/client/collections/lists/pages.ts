@@ -1,5 +1,5 @@
 // `list` and `iterate`: decodes the stored records of a query, and passes over those that `filter`
-// or the schema refuses. It holds one page of stored records at a time.
+// or the schema refuses (I9). It holds one page of stored records at a time.
 import { badRequest, KvError } from "../../../errors.ts";
 import { type Fields, isObject } from "../../../json.ts";
 import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, SCAN_LIMIT_DEFAULT } from "../../../limits.ts";

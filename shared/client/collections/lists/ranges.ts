@@ -1,5 +1,5 @@
 // Turns the bounds and the cursor of a query into a range of sort keys. An entry's sort key is the
-// same in every group of its record, so one range and one cursor serve any number of groups.
+// same in every group of its record, so one range and one cursor serve any number of groups (I9).
 import { badRequest, KvError } from "../../../errors.ts";
 import { compareKeys, endOfPrefix, nextKey } from "../../../model/record.ts";
 import { scalarOf } from "../arguments.ts";

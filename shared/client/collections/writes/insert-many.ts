@@ -2,7 +2,7 @@
 // only reads on when one has ended, so its memory does not depend on the number of records.
 //
 // After an error, no further batch begins, but the running ones end. So the error can say exactly
-// which records are stored.
+// which records are stored (I11).
 import { badRequest, KvError } from "../../../errors.ts";
 import { fieldsIn, isObject } from "../../../json.ts";
 import { ATOMIC_BATCH_BYTES, ATOMIC_BATCH_KEYS } from "../../../limits.ts";

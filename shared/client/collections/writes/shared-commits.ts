@@ -1,4 +1,4 @@
-// Group commit for the writes that wait for one record, so that not each waits for a disk.
+// Group commit for the writes that wait for one record, so that not each waits for a disk (I12).
 //
 // Every write keeps its place in the record's queue. When its turn comes, it also runs those that
 // follow it, in order and in its own transaction, where each sees the earlier ones. At their turns,

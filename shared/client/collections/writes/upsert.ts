@@ -1,4 +1,4 @@
-// `upsert`: finds a record by a unique value, and updates or inserts it in the same transaction.
+// `upsert`: finds a record by a unique value, and updates or inserts it in one transaction (I10).
 // That validates the unique entry, so of concurrent calls one inserts, and the others run again.
 import { badRequest } from "../../../errors.ts";
 import { type Fields, fieldsIn, jsonTextOf } from "../../../json.ts";
