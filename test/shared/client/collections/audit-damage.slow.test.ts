@@ -15,6 +15,9 @@ useDataDirectories();
 const IDS = names(60);
 const STRAY = "users::email.1:=nobody#";
 
+/** By the flags in the header of its page. A branch page has some of the keys, too. */
+const isInLeaf = (file: Buffer, at: number): boolean => (file.readUInt16LE(at - (at % 4_096) + 18) & 2) !== 0;
+
 /** Flips a bit of each checksum, which follows its key in a leaf of LMDB. */
 async function damage(store: string, keys: readonly string[]): Promise<void> {
   const directory = path.join(store, "up", "A");
@@ -25,7 +28,7 @@ async function damage(store: string, keys: readonly string[]): Promise<void> {
   const bytes = fs.readFileSync(file);
   for (const key of keys.map((own) => `app:${own}`))
     for (let at = bytes.indexOf(key); at >= 0; at = bytes.indexOf(key, at + 1))
-      bytes.writeUInt8(bytes.readUInt8(at + key.length + 1) ^ 1, at + key.length + 1);
+      if (isInLeaf(bytes, at)) bytes.writeUInt8(bytes.readUInt8(at + key.length + 1) ^ 1, at + key.length + 1);
   fs.writeFileSync(file, bytes);
 }
 
