@@ -89,7 +89,7 @@ async function commit({ store, seen, limits }: Build, batch: readonly Unindexed[
   atomic.check(definitionKey(store.root, store.takeCopy()), seen.version ?? null);
   for (const { record, id, entries } of due) {
     atomic.check(record.key, record.version);
-    const expiry = record.expiresAt && { expiresAt: record.expiresAt };
+    const expiry = record.expiresAt && { expiresAt: record.expiresAt }; // I3
     // A sorted entry has the id in its key, so it cannot belong to another record.
     for (const [key, { unique }] of entries) atomic.put(key, id, { ifAbsent: unique, ...expiry });
   }
