@@ -7,12 +7,14 @@ import os from "node:os";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
+import { HAS_PACKAGES } from "../clients/packages.ts";
 import { freePort } from "../support/ports.ts";
 import { programEnv } from "../support/processes/node-process.ts";
 import type { Report } from "./program/answers.ts";
 
 export const TODAY = fileURLToPath(new URL("../../", import.meta.url));
 const PROGRAM = "test/compatibility/program";
+const FINDS_BETTER_AUTH = new URL("../clients/better-auth/register.mjs", import.meta.url).href;
 const PORTS = 30;
 const OPTIONS = "--ignoreConfig --noCheck --noResolve --rewriteRelativeImportExtensions --target es2023".split(" ");
 
@@ -50,6 +52,7 @@ export class Program implements Disposable {
   async run(build: string, part: Part = "."): Promise<Report> {
     const cwd = mkdtempSync(path.join(this.#folder, "run-"));
     const args = [path.join(this.#folder, PROGRAM, part, "main.js"), build];
+    if (HAS_PACKAGES && part === ".") args.unshift("--import", FINDS_BETTER_AUTH);
     for (let count = 0; count < PORTS; count++) args.push(String(await freePort()));
     await promisify(execFile)(process.execPath, args, { cwd, env: programEnv() });
     return JSON.parse(readFileSync(path.join(cwd, "report.json"), "utf8")) as Report;

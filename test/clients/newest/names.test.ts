@@ -31,7 +31,7 @@ function unknownLibraries(manual: string): string[] {
     return rows.map((row) => row.split("|")[column] ?? "");
   });
   const mentions = [
-    ...matches(/(?:\bfrom |\brequire\()"([^"]+)"[;)]/g),
+    ...matches(/(?:\bfrom |\brequire\()"([^"]+)"[;)]/g).map((name) => name.replace(/^([\w-]+)\/.*/, "$1")),
     ...matches(/\bnpm install ([^`#\n]+)/g),
     ...matches(/`(@[\w-]+\/[\w.-]+)`/g),
     ...cells,

@@ -21,6 +21,7 @@ const PACKAGES = [...new Set(Object.values(TRIED).flat())].toSorted();
 /** Filters for vitest. */
 const TESTS = [
   "test/clients/adapters.",
+  "test/clients/better-auth/",
   "test/clients/bull.",
   "test/clients/bullmq-differential.",
   "test/clients/clients.",

@@ -16,9 +16,12 @@ import os from "node:os";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { build } from "rolldown";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { HAS_PACKAGES, PACKAGES } from "../../clients/packages.ts";
 import { brokenLinks, readPages } from "../../docs/links.ts";
+import { programOf } from "../../docs/terminal.ts";
 import { variants } from "../../support/long.ts";
+import { madePatient } from "../../support/patient.ts";
 import { buildProgram, programEnv } from "../../support/processes/node-process.ts";
 
 const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
@@ -190,7 +193,9 @@ test("an application connects, and tests itself against a cluster in its own pro
 });
 
 test("an application in CommonJS loads all entries with require, without the libraries that the adapters are for", () => {
-  const entries = Object.keys(manifest().exports).map((entry) => entry.replace(".", "holdfast"));
+  const entries = Object.keys(manifest().exports)
+    .filter((entry) => entry !== "./better-auth") // it is made with its library's factory
+    .map((entry) => entry.replace(".", "holdfast"));
   const said = script(
     "application.cjs",
     `console.log(${JSON.stringify(entries)}.flatMap((entry) => Object.keys(require(entry))).join());`,
@@ -222,6 +227,31 @@ test.each(CLIENTS)("%s installs without BullMQ, and beside every version up to 6
     peerDependencies: { bullmq: "<6 || ^6.0.0" },
     peerDependenciesMeta: { bullmq: { optional: true } },
   });
+});
+
+// For a peer of any range, npm would also resolve Better Auth's own peers, and those conflict with
+// Jest's. It ignores a name that is only in peerDependenciesMeta, which is for pnpm and Yarn.
+test.each(CLIENTS)("%s asks npm for no version of Better Auth", (name) => {
+  const text = readFileSync(path.join(project, "node_modules", name, "package.json"), "utf8");
+  const naming = Object.entries(JSON.parse(text) as object).filter(([, value]) => "better-auth" in Object(value));
+  expect(naming.map(([field]) => field)).toEqual(["peerDependenciesMeta"]);
+});
+
+test.skipIf(!HAS_PACKAGES)("the example for Better Auth compiles strictly and runs, also as CommonJS", () => {
+  const link = path.join(project, "node_modules/better-auth");
+  symlinkSync(path.join(PACKAGES, "better-auth"), link);
+  onTestFinished(() => rmSync(link));
+  const example = madePatient(programOf("docs/better-auth.md").text).replace("./data", ":memory:");
+  const typed = `${example}\nexport const isAny: 0 extends 1 & ReturnType<typeof holdfastAdapter> ? true : false = false;`;
+  const sources = {
+    "logins.mts": typed,
+    "logins.cts": `${example.replace("const kv", "void (async () => { const kv")} })();`,
+  };
+  for (const [name, text] of Object.entries(sources)) writeFileSync(path.join(project, name), text);
+  const options = "--ignoreConfig --strict --exactOptionalPropertyTypes --skipLibCheck --module nodenext --types node";
+  const compiler = path.join(ROOT, "node_modules/typescript/bin/tsc");
+  run(process.execPath, [compiler, ...options.split(" "), ...Object.keys(sources)], project);
+  for (const name of ["logins.mjs", "logins.cjs"]) expect(run(process.execPath, [name], project)).toBe("Ann\n");
 });
 
 test.each(CLIENTS)("the client library of %s is also CommonJS, for Jest and old compilers", (name) => {

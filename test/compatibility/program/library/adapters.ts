@@ -1,5 +1,6 @@
 // The adapters, called as their libraries call them. What they store is an answer, too, because old
 // and new processes of an application share it.
+import type { CustomAdapter } from "better-auth/adapters";
 import type * as Bullmq from "bullmq";
 import type { KvClient } from "../../../../shared/client/client.ts";
 import {
@@ -17,7 +18,7 @@ import {
 import { packageOfBuild } from "../build.ts";
 import type { Cluster } from "../servers/cluster.ts";
 import { stored } from "./client.ts";
-import { type Library, track } from "./tracking.ts";
+import { HAS_BETTER_AUTH, type Library, track } from "./tracking.ts";
 
 export async function useAdapters(kv: KvClient, cluster: Cluster, library: Library): Promise<void> {
   await useKeyv(kv.prefix("keyv/"), library);
@@ -25,10 +26,27 @@ export async function useAdapters(kv: KvClient, cluster: Cluster, library: Libra
   await useRateLimits(kv.prefix("rate-limit/"), library);
   await useUnstorage(kv.prefix("unstorage/"), cluster, library);
   await useBullmq(kv.prefix("bullmq/"), library);
+  if (HAS_BETTER_AUTH) await useBetterAuth(kv.prefix("better-auth/"), library);
 }
 
 async function everything(kv: KvClient): Promise<unknown[]> {
   return await Promise.all((await all(kv.scan())).sort().map((key) => stored(kv, key)));
+}
+
+async function useBetterAuth(kv: KvClient, library: Library): Promise<void> {
+  await ask("holdfastAdapter", async () => {
+    const adapter = library["./better-auth"].holdfastAdapter(kv)({}) as CustomAdapter;
+    const dates = { createdAt: new Date(0), updatedAt: new Date(0), expiresAt: new Date(0) };
+    const records = { user: { name: NON_ASCII, email: "ann@example.org" }, session: { userId: "a", token: "t" } };
+    for (const [model, fields] of Object.entries(records)) {
+      const query = { model, data: { id: "a", ...fields, ...dates }, forceAllowId: true };
+      await adapter.create(query);
+    }
+    const keys = (await all(kv.scan())).filter((key) => key.includes("::")).sort();
+    const values = await Promise.all(keys.map((key) => stored(kv, key)));
+    await adapter.delete({ model: "user", where: [{ field: "id", operator: "eq", value: "a" }] });
+    return { values, sessions: await adapter.count({ model: "session" }) };
+  });
 }
 
 async function useKeyv(kv: KvClient, library: Library): Promise<void> {

@@ -6,6 +6,7 @@ import { readdirSync } from "node:fs";
 import path from "node:path";
 import type * as Embedded from "../../../../coordinator/embedded/embedded.ts";
 import type * as Testing from "../../../../coordinator/testing/cluster.ts";
+import type * as BetterAuth from "../../../../shared/client/adapters/better-auth.ts";
 import type * as Bullmq from "../../../../shared/client/adapters/bullmq.ts";
 import type * as Keyv from "../../../../shared/client/adapters/keyv.ts";
 import type * as RateLimit from "../../../../shared/client/adapters/rate-limit.ts";
@@ -24,7 +25,11 @@ export interface Library {
   readonly "./rate-limit": typeof RateLimit;
   readonly "./unstorage": typeof Unstorage;
   readonly "./bullmq": typeof Bullmq;
+  readonly "./better-auth": typeof BetterAuth;
 }
+
+/** That entry imports its library, which run.ts supplies if test/clients/install has brought it. */
+export const HAS_BETTER_AUTH = process.execArgv.some((argument) => argument.includes("better-auth"));
 
 type Callable = (...args: unknown[]) => unknown;
 
@@ -68,7 +73,7 @@ export async function loadLibrary(): Promise<Library> {
   };
   const library: Record<string, object> = {};
   for (const [entry, target] of Object.entries(exports)) {
-    if (target.import === undefined) continue;
+    if (target.import === undefined || (entry === "./better-auth" && !HAS_BETTER_AUTH)) continue;
     const members = Object.entries(await importOfBuild<Record<string, Callable>>(target.import.default));
     const module = {};
     for (const [name, member] of members) {

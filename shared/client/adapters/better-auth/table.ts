@@ -1,0 +1,162 @@
+// The collection of one model: its queries, and the writes of single records.
+//
+// Nothing is sent before the first use, so an application can start during an outage. A plain read
+// only waits for `prepare` if its own index is missing, so sign-ins continue during a build.
+import { KvError } from "../../../errors.ts";
+import type { Fields } from "../../../json.ts";
+import type { KvClient } from "../../client.ts";
+import type { createCollection } from "../../collections/collection.ts";
+import type { Transaction } from "../../transaction.ts";
+import { untracked } from "../../transactions/forgotten-tx.ts";
+import { mapInChunks } from "../common.ts";
+import { type Plan, planOf } from "./plan.ts";
+import type { Index, Model } from "./schema.ts";
+import { countOf, matcherOf, type Page, pageOf, type Row, type Where } from "./where.ts";
+
+/** The public types cannot express indexes that are computed at run time. */
+type Records = ReturnType<typeof createCollection>;
+
+interface Reading {
+  /** Only the lookup of one record joins it. */
+  readonly tx?: Transaction | undefined;
+  readonly reverse?: boolean | undefined;
+  readonly offset?: number | undefined;
+}
+
+/** Better Auth validates, and a record keeps the fields of another deploy's plugins. */
+const ANY_RECORD = { "~standard": { version: 1, validate: (value: unknown) => ({ value }) } };
+const PAGE_RECORDS = 100;
+
+export function isNotReady(error: unknown): boolean {
+  return error instanceof KvError && error.code === "NOT_READY";
+}
+
+export class Table {
+  readonly model: Model;
+  readonly #records: Records;
+  #prepared: Promise<void> | undefined;
+  #isPreparing = false;
+
+  constructor(kv: KvClient, model: Model) {
+    this.model = model;
+    this.#records = kv.collection(`auth.${model.name}`, declarationOf(model) as never) as unknown as Records;
+  }
+
+  async get(id: string, tx: Transaction): Promise<Row | null> {
+    const record = await this.#records.get(id, { tx });
+    return record && this.#rowOf(record);
+  }
+
+  async insert(data: Fields, tx: Transaction): Promise<Row> {
+    return this.#rowOf(await this.#whenReady(tx, () => this.#records.insert(data, { tx })));
+  }
+
+  async update(id: string, patch: Fields, tx: Transaction): Promise<Row | null> {
+    const record = await this.#whenReady(tx, () => this.#records.update(id, patch, { tx, ignoreUndefined: true }));
+    return record && this.#rowOf(record);
+  }
+
+  async delete(id: string, tx: Transaction): Promise<void> {
+    await this.#whenReady(tx, () => this.#records.delete(id, { tx }));
+  }
+
+  select(where: Where, page: Page, tx?: Transaction): Promise<Row[]> {
+    const plan = planOf(this.model, where);
+    const { order, offset = 0, limit } = page;
+    const isInOrder = plan.kind === "groups" && plan.groups.length === 1 && (!order || order.field === plan.index.sort);
+    if (!isInOrder) return pageOf(this.rows(where, { tx }), page);
+    const skipped = plan.isExact ? offset : 0;
+    const rows = this.rows(where, { reverse: order?.reverse, offset: skipped });
+    return pageOf(rows, { offset: offset - skipped, limit });
+  }
+
+  count(where: Where): Promise<number> {
+    const plan = planOf(this.model, where);
+    if (plan.kind !== "groups" || !plan.isExact) return countOf(this.rows(where));
+    return this.#whenReady(undefined, () => this.#records.count(plan.index.name, plan.groups[0]));
+  }
+
+  async *rows(where: Where, reading: Reading = {}): AsyncGenerator<Row, void, undefined> {
+    const matches = matcherOf(this.model, where);
+    for await (const record of this.#candidates(planOf(this.model, where), reading)) {
+      const row = record && this.#rowOf(record);
+      if (row && matches(row)) yield row;
+    }
+  }
+
+  async *#candidates(plan: Plan, reading: Reading): AsyncGenerator<Fields | null, void, undefined> {
+    const records = this.#records;
+    switch (plan.kind) {
+      case "ids":
+        return yield* await records.getMany(plan.ids, { tx: plan.ids.length === 1 ? reading.tx : undefined });
+      case "unique": {
+        const tx = plan.groups.length === 1 ? reading.tx : undefined;
+        return yield* await this.#whenReady(tx, () =>
+          mapInChunks(plan.groups, (values) => records.find(plan.index.name, values, { tx })),
+        );
+      }
+      case "groups":
+        for (const values of plan.groups) yield* this.#group(plan.index, values, plan.range, reading);
+        return;
+      case "scan":
+        return yield* records.all();
+    }
+  }
+
+  async *#group({ name }: Index, values: Fields, range: object, { reverse, offset }: Reading): AsyncGenerator<Fields> {
+    let after: string | undefined;
+    do {
+      const start = after === undefined && offset ? { offset } : { after };
+      const options = { ...range, ...start, reverse, limit: PAGE_RECORDS };
+      const page = await this.#whenReady(undefined, () => this.#records.list(name, values, options));
+      yield* page.items;
+      after = page.next;
+    } while (after !== undefined);
+  }
+
+  #rowOf(record: Fields): Row {
+    return { ...this.model.defaults, ...record } as Row;
+  }
+
+  /** @throws KvError NOT_READY if `tx` has to run again, because it has read an old definition */
+  async #whenReady<Result>(tx: Transaction | undefined, call: () => Promise<Result>): Promise<Result> {
+    if (tx) await (this.#prepared ??= this.#prepare());
+    try {
+      return await call();
+    } catch (error) {
+      if (!isNotReady(error)) throw error;
+      // An earlier success does not count: an operator may have deleted or restored the keys.
+      if (!this.#isPreparing) this.#prepared = this.#prepare();
+      await this.#prepared;
+      if (tx) throw error;
+      return await call();
+    }
+  }
+
+  async #prepare(): Promise<void> {
+    this.#isPreparing = true;
+    try {
+      // In an outage, this fails the request after one timeout. `prepare` would try five times.
+      await this.#records.get("any");
+      await untracked(() => this.#records.prepare());
+    } catch (error) {
+      this.#prepared = undefined;
+      throw error;
+    } finally {
+      this.#isPreparing = false;
+    }
+  }
+}
+
+function declarationOf({ indexes, defaults }: Model): object {
+  const declared = (field: string, ignoreCase = false): object => ({ field, ignoreCase, default: defaults[field] });
+  const sorted = ({ by, sort, ignoreCase }: Index): object => ({
+    by: by.map((field) => declared(field, ignoreCase)),
+    sort: sort === undefined ? [] : [declared(sort)],
+  });
+  return {
+    schema: ANY_RECORD,
+    unique: Object.fromEntries(indexes.filter(({ unique }) => unique).map(({ name, by }) => [name, by])),
+    indexes: Object.fromEntries(indexes.filter(({ unique }) => !unique).map((index) => [index.name, sorted(index)])),
+  };
+}

@@ -1,0 +1,208 @@
+// One run of a transaction: statements that see its own writes, and foreign keys.
+//
+// The commit validates each record that was written, or looked up by a unique value. Lists are read
+// committed, as in PostgreSQL, with the transaction's writes laid over them.
+//
+// A delete can be larger than a commit. The records that do not fit are only noted, and database.ts
+// deletes them just before the commit. The first of each table always stay in the transaction. So
+// the parent goes last, together with the account or the owner that is needed to try again.
+import { KvError } from "../../../errors.ts";
+import type { Fields } from "../../../json.ts";
+import { ATOMIC_KEYS_MAX } from "../../../limits.ts";
+import type { Transaction } from "../../transaction.ts";
+import type { ForeignKey } from "./schema.ts";
+import type { Table } from "./table.ts";
+import { countOf, equals, matcherOf, type Page, pageOf, type Row, type Where } from "./where.ts";
+
+export interface Change {
+  readonly where: Where;
+  /** Without one, the records are deleted. */
+  readonly patch?: (row: Row) => Fields;
+  readonly onlyOne?: boolean;
+  /** It follows from the delete of a parent. */
+  readonly isCascade?: boolean;
+}
+
+export interface Changed {
+  count: number;
+  first: Row | null;
+}
+
+/** Within a transaction, or each by itself. */
+export interface Statements {
+  select(model: string, where: Where, page: Page): Promise<Row[]>;
+  count(model: string, where: Where): Promise<number>;
+  insert(model: string, data: Fields): Promise<Row>;
+  change(model: string, change: Change): Promise<Changed>;
+}
+
+/** The other half is for later writes, and for the indexes that other deploys declare. */
+export const BATCH_KEYS_MAX = ATOMIC_KEYS_MAX / 2;
+const RESERVED_ROWS_PER_TABLE = 2;
+
+export class UnitOfWork implements Statements {
+  /** The changes that do not fit, children first. */
+  readonly overflow: { readonly model: string; readonly change: Change; readonly rows: readonly Row[] }[] = [];
+  /** To repeat after the commit, for the children that were inserted meanwhile. */
+  readonly cascades: { readonly key: ForeignKey; readonly value: unknown }[] = [];
+  readonly #tableOf: (model: string) => Table;
+  readonly #tx: Transaction;
+  /** By model and id. Null is a deleted record. */
+  readonly #written = new Map<string, Map<string, Row | null>>();
+  /** By model, the records that `change` has taken into the transaction. */
+  readonly #taken = new Map<string, number>();
+  #keys = 0;
+  /** An overflow commits first, so its cascade would take a child that this has moved away. */
+  #hasMovedChild = false;
+  #lastWrite: Promise<unknown> = Promise.resolve();
+
+  constructor(tableOf: (model: string) => Table, tx: Transaction) {
+    this.#tableOf = tableOf;
+    this.#tx = tx;
+  }
+
+  select(model: string, where: Where, page: Page): Promise<Row[]> {
+    if (this.#writtenIn(model).size === 0) return this.#tableOf(model).select(where, page, this.#tx);
+    return pageOf(this.#rows(model, where), page);
+  }
+
+  count(model: string, where: Where): Promise<number> {
+    return this.#writtenIn(model).size === 0 ? this.#tableOf(model).count(where) : countOf(this.#rows(model, where));
+  }
+
+  insert(model: string, data: Fields): Promise<Row> {
+    return this.#inTurn(async () => {
+      const table = this.#tableOf(model);
+      await this.#checkParents(table, data);
+      const row = await table.insert(data, this.#tx);
+      this.#keys += keysPerRow(table);
+      this.#writtenIn(model).set(row.id, row);
+      return row;
+    });
+  }
+
+  /** @param candidates The records to consider. Default: all. */
+  change(model: string, change: Change, candidates?: readonly Row[]): Promise<Changed> {
+    return this.#inTurn(() => this.#change(model, change, candidates));
+  }
+
+  /** Two concurrent increments would otherwise read the same value. */
+  #inTurn<Result>(write: () => Promise<Result>): Promise<Result> {
+    const result = this.#lastWrite.then(write, write);
+    this.#lastWrite = result;
+    return result;
+  }
+
+  async *#rows(model: string, where: Where): AsyncGenerator<Row> {
+    const table = this.#tableOf(model);
+    const written = this.#writtenIn(model);
+    const matches = matcherOf(table.model, where);
+    for await (const row of table.rows(where, { tx: this.#tx })) if (!written.has(row.id)) yield row;
+    for (const row of written.values()) if (row && matches(row)) yield row;
+  }
+
+  async #change(model: string, change: Change, candidates?: readonly Row[]): Promise<Changed> {
+    const table = this.#tableOf(model);
+    const { where, patch, onlyOne } = change;
+    const { isOwner, parents } = table.model;
+    const matches = matcherOf(table.model, where);
+    const written = this.#writtenIn(model);
+    const rows = candidates ?? (await this.select(model, where, { limit: Infinity }));
+    const changed: Changed = { count: 0, first: null };
+    const excess: Row[] = [];
+    for (const listed of rows.toSorted((one, other) => Number(isOwner(other)) - Number(isOwner(one)))) {
+      if (written.get(listed.id) === null) continue; // by a cascade, or a cycle of references
+      if (this.#take(table, change, listed)) {
+        const row = await table.get(listed.id, this.#tx);
+        if (!row || !matches(row)) continue;
+        const result = await (patch ? this.#update(table, row, patch(row)) : this.#delete(table, row));
+        changed.first ??= result;
+        if (!change.isCascade && parents.some(({ field }) => result?.[field] !== row[field]))
+          this.#hasMovedChild = true;
+      } else {
+        excess.push(listed);
+        written.set(listed.id, patch ? { ...listed, ...patch(listed) } : null);
+      }
+      changed.count++;
+      if (onlyOne) break;
+    }
+    if (excess.length > 0) this.overflow.push({ model, change, rows: excess });
+    return changed;
+  }
+
+  /** Counts a record towards the commit, unless it has to overflow. Only a delete can. */
+  #take(table: Table, { patch, onlyOne, isCascade }: Change, { id }: Row): boolean {
+    const { name, children } = table.model;
+    if (this.#writtenIn(name).has(id)) return true;
+    const taken = this.#taken.get(name) ?? 0;
+    const canOverflow = (!patch || isCascade) && !onlyOne && taken >= RESERVED_ROWS_PER_TABLE;
+    const isSafe = !this.#hasMovedChild || children.length === 0;
+    if (canOverflow && isSafe && this.#keys >= BATCH_KEYS_MAX) return false;
+    this.#taken.set(name, taken + 1);
+    this.#keys += keysPerRow(table);
+    return true;
+  }
+
+  async #update(table: Table, row: Row, patch: Fields): Promise<Row | null> {
+    await this.#checkParents(table, patch);
+    for (const key of table.model.children)
+      if (patch[key.parentField] !== undefined && patch[key.parentField] !== row[key.parentField])
+        await this.#checkNoChild(key, row);
+    const updated = await table.update(row.id, patch, this.#tx);
+    this.#writtenIn(table.model.name).set(row.id, updated);
+    return updated;
+  }
+
+  async #delete(table: Table, row: Row): Promise<Row> {
+    const { name, children } = table.model;
+    for (const key of children.filter(restricts)) await this.#checkNoChild(key, row);
+    await table.delete(row.id, this.#tx);
+    this.#writtenIn(name).set(row.id, null);
+    for (const key of children) {
+      const value = row[key.parentField];
+      if (restricts(key) || value === null) continue;
+      await this.#change(key.child, cascadeOf(key, value));
+      this.cascades.push({ key, value });
+    }
+    return row;
+  }
+
+  /** The commit validates this read, so no child is stored after the delete of its parent. */
+  async #checkParents({ model }: Table, data: Fields): Promise<void> {
+    for (const { child, field, parent, parentField } of model.parents) {
+      const value = data[field] ?? null;
+      const isOwnParent = parent === child && value === data[parentField];
+      if (value === null || isOwnParent || (await this.#exists(parent, parentField, value))) continue;
+      throw new KvError("CONDITION_FAILED", `${child}.${field} refers to a record of ${parent} that does not exist`);
+    }
+  }
+
+  async #checkNoChild({ child, field, parent, parentField }: ForeignKey, row: Row): Promise<void> {
+    if (row[parentField] === null || !(await this.#exists(child, field, row[parentField]))) return;
+    throw new KvError("CONDITION_FAILED", `${child}.${field} refers to this record of ${parent}: change that first`);
+  }
+
+  async #exists(model: string, field: string, value: unknown): Promise<boolean> {
+    return (await this.select(model, equals(field, value), { limit: 1 })).length > 0;
+  }
+
+  #writtenIn(model: string): Map<string, Row | null> {
+    const written = this.#written.get(model) ?? new Map<string, Row | null>();
+    this.#written.set(model, written);
+    return written;
+  }
+}
+
+export function keysPerRow({ model }: Table): number {
+  return 1 + model.indexes.length;
+}
+
+/** What the delete of a parent with this value does to its children. */
+export function cascadeOf({ field, onDelete, replacement }: ForeignKey, value: unknown): Change {
+  const change = { where: equals(field, value), isCascade: true };
+  return onDelete === "cascade" ? change : { ...change, patch: () => ({ [field]: replacement() }) };
+}
+
+function restricts({ onDelete }: ForeignKey): boolean {
+  return onDelete === "restrict" || onDelete === "no action";
+}
