@@ -40,6 +40,8 @@ export interface RunningCluster {
   readonly redis?: number | undefined;
   /** The options in force, such as `--read-cache 64`. Missing before 0.7.0. */
   readonly tuning?: readonly string[];
+  /** The same for its ports and its security, such as `--port 7401`. Missing before 0.8.0. */
+  readonly serving?: readonly string[];
   /** The answer to `restart`: lines for the user. Or the answer to `add`: the id. */
   readonly restarted?: readonly string[];
   /** While it is starting: how far an embedded store has grown. */

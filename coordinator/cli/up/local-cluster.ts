@@ -27,6 +27,7 @@ import { beginOwnCluster, damagedCopy, nodesWithData } from "./copied-directory.
 import { isEmbedded } from "./embedded-store.ts";
 import type { Flags, Seat } from "../flags.ts";
 import { checkRegrowth, forgetEmbedded, grow, ONE_COPY_LINES } from "./growth.ts";
+import { servingOptions } from "./ignored-options.ts";
 import { type SupervisedNode, type LocalNode, LocalNodes, nodesInUse } from "./local-nodes.ts";
 import { knownPorts, rememberPorts, usualPorts } from "./local-ports.ts";
 import { LocalRedis, portCommand } from "./local-redis.ts";
@@ -116,6 +117,8 @@ export class LocalCluster {
     const served = embedded ? await this.#serveEmbedded(nodes, progress) : await this.#addMissing(nodes);
     const present = started.filter((node) => served.includes(node) || !nodes.includes(node));
     if (count !== undefined) checkRegrowth(count, started, present);
+    if (count !== undefined && count < present.length)
+      this.#warn(`--nodes ${count} is ignored: the cluster has ${present.length} nodes. To shrink it, use removenode.`);
     const redis = await this.#startRedis();
     const partner = this.#startPartner();
     if (this.#flags.background) await partner; // from now on, any process may die
@@ -201,7 +204,8 @@ export class LocalCluster {
   #publish(changes: Partial<RunningCluster> = {}): void {
     const address = (this.#isReady && this.#coordinator?.server.localAddress) || "";
     const tuning = this.#flags.tuning.map(({ text }) => text);
-    this.#controlSocket?.publish({ address, nodes: this.#nodes.running, tuning, ...changes });
+    const serving = servingOptions(this.#flags, knownPorts("first"));
+    this.#controlSocket?.publish({ address, nodes: this.#nodes.running, tuning, serving, ...changes });
   }
 
   #report(text: string): void {

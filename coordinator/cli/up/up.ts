@@ -37,8 +37,9 @@ import {
 } from "./embedded-store.ts";
 import type { Flags } from "../flags.ts";
 import { progressOutput } from "./growth.ts";
+import { notYetText, unusedText } from "./ignored-options.ts";
 import { LocalCluster } from "./local-cluster.ts";
-import { checkNodePorts, firstPort, type LocalNode, nodesInUse } from "./local-nodes.ts";
+import { checkNodePorts, type LocalNode, nodesInUse } from "./local-nodes.ts";
 import { portCommand, redisLine } from "./local-redis.ts";
 import { nodesLeftBehind, sameCommand } from "./co-supervisor.ts";
 import { listeningLine, restLine, type StartedCoordinator } from "../start.ts";
@@ -50,6 +51,7 @@ const SOCKET_POLL_MS = 50;
 export async function up(given: Flags, [directory]: readonly string[]): Promise<number> {
   const flags = { ...given, clusterFile: UP_CLUSTER_FILE };
   if (flags.partner !== undefined) return await runPartner(flags);
+  if (!flags.background) process.stderr.write(asTyped(unusedText(given)));
   process.stderr.write(asTyped(deletedText(await endDeletedClusters(UP_DIRECTORY))));
   if (directory !== undefined) await linkStore(directory);
   const found = await waitForCluster();
@@ -61,7 +63,7 @@ export async function up(given: Flags, [directory]: readonly string[]): Promise<
   for (const line of running.restarted ?? []) process.stderr.write(`${line}\n`);
   checkRedis(flags, running);
   checkGrowth(flags, running);
-  process.stderr.write(shownOn(process.stderr, notYetText(flags, running)));
+  process.stderr.write(shownOn(process.stderr, notYetText(flags, sameCommand(), running)));
   return given.detach ? printRunning(flags, running, "Already running") : await attach(flags, running);
 }
 
@@ -151,20 +153,6 @@ function checkGrowth({ nodes = 0 }: Flags, running: RunningCluster): void {
   if (nodes <= running.nodes.length || !isEmbedded(UP_DIRECTORY)) return;
   const advice = "to grow it, type ./runtime down and then this command again";
   throw new KvError("BAD_REQUEST", `the store is being served with one copy; ${advice}`);
-}
-
-/** A running cluster keeps some of the options that it began with. */
-function notYetText({ nodes, nodePort, database0For, tuning }: Flags, running: RunningCluster): string {
-  const ignored = [
-    ...(nodes === undefined || nodes === running.nodes.length ? [] : [`--nodes ${nodes}`]),
-    ...(nodePort === undefined || nodePort === firstPort() ? [] : [`--node-port ${nodePort}`]),
-    ...(database0For === undefined ? [] : [`--database-0-for ${database0For.join(",")}`]),
-    ...tuning.filter(({ text, isGiven }) => isGiven && !running.tuning?.includes(text)).map(({ text }) => text),
-  ];
-  if (ignored.length === 0) return "";
-  const advice = `A cluster runs here already, with the options of its start. To use ${ignored.join(" ")}, first ./runtime down.\n`;
-  if (running.tuning === undefined) return advice;
-  return `${advice}The next start does not remember these values:\n  ${running.tuning.join("\n  ")}\n`;
 }
 
 async function attach(flags: Flags, running: RunningCluster): Promise<number> {

@@ -41,6 +41,8 @@ test("the ports are kept, a new node follows them, and nodes move to other ones 
   expect(begun.status).toBe(0);
   const grown = await runtime([...up, "--nodes", "2"], { input: "show\nexit\n" });
   expect(nodePorts(grown.out)).toEqual([first, first + 1]);
+  const fewer = await runtime([...up, "--nodes", "1"], { input: "exit\n" });
+  expect(fewer.err).toContain("--nodes 1 is ignored: the cluster has 2 nodes.");
   // A gets the address that B had.
   const moved = await runtime([...up, "--node-port", String(first + 1), "--detach"]);
   expect(nodePorts(moved.out)).toEqual([first + 1, first + 2]);

@@ -1,0 +1,61 @@
+// Warns of the options that `./runtime up` cannot apply. Scripts may pass them, so none is refused.
+
+import path from "node:path";
+import { UP_CLUSTER_FILE } from "../../../shared/client/connection/default-cluster.ts";
+import { formatAddress } from "../../../shared/model/address.ts";
+import type { Flags } from "../flags.ts";
+import type { RunningCluster } from "./control-socket.ts";
+import { firstPort } from "./local-nodes.ts";
+import type { Ports } from "./local-ports.ts";
+
+/** For the options that have no effect even on a cluster that this command starts. */
+export function unusedText(flags: Flags): string {
+  const { clusterFile, clusterFileGiven, database0For, redis, detach, stopOnError } = flags;
+  const warnings: string[] = [];
+  if (clusterFileGiven && path.resolve(clusterFile) !== path.resolve(UP_CLUSTER_FILE))
+    warnings.push(`--cluster-file is ignored: up always uses ${UP_CLUSTER_FILE}`);
+  if (database0For !== undefined && redis === undefined) warnings.push("--database-0-for is ignored without --redis");
+  if (stopOnError && detach) warnings.push("--stop-on-error is ignored: --detach runs no commands");
+  return warnings.map((text) => `runtime: warning: ${text}\n`).join("");
+}
+
+/**
+ * Where a cluster listens and what it requires of clients, as options. Those for secrets lack their
+ * file, because a shell may have another token or certificate than the servers.
+ * @param ports Those that the first coordinator has taken.
+ */
+export function servingOptions(flags: Flags, ports: Partial<Ports> = {}): string[] {
+  const { port = ports.port, http = ports.http, host, advertise, database0For, security, securityArguments } = flags;
+  return [
+    ...(port === undefined ? [] : [`--port ${port}`]),
+    ...(http === undefined ? [] : [http === false ? "--no-http" : `--http ${http}`]),
+    `--host ${host}`,
+    ...(advertise === undefined ? [] : [`--advertise ${formatAddress(advertise)}`]),
+    ...(database0For === undefined ? [] : [`--database-0-for ${database0For.join(",")}`]),
+    ...(security.tokens === undefined ? [] : ["--token-file"]), // or HOLDFAST_TOKEN
+    ...securityArguments.filter((word) => word.startsWith("--") && word !== "--token-file"),
+  ];
+}
+
+/**
+ * For the options that differ from those of a running cluster.
+ * @param words The command line, which tells an option from its default.
+ */
+export function notYetText(flags: Flags, words: readonly string[], running: RunningCluster): string {
+  const { nodes, nodePort, tuning } = flags;
+  const typed = new Set(words.map(nameOf));
+  const ignored = [
+    ...(nodes === undefined || nodes === running.nodes.length ? [] : [`--nodes ${nodes}`]),
+    ...(nodePort === undefined || nodePort === firstPort() ? [] : [`--node-port ${nodePort}`]),
+    ...servingOptions(flags).filter((text) => typed.has(nameOf(text)) && !running.serving?.includes(text)),
+    ...tuning.filter(({ text, isGiven }) => isGiven && !running.tuning?.includes(text)).map(({ text }) => text),
+  ];
+  if (ignored.length === 0) return "";
+  const advice = `A cluster runs here already, with the options of its start. To use ${ignored.join(" ")}, first ./runtime down.\n`;
+  if (running.tuning === undefined) return advice;
+  return `${advice}The next start does not remember these values:\n  ${running.tuning.join("\n  ")}\n`;
+}
+
+function nameOf(option: string): string {
+  return option.replace(/[ =].*/, "");
+}
