@@ -64,7 +64,7 @@ export async function up(given: Flags, [directory]: readonly string[]): Promise<
   checkRedis(flags, running);
   checkGrowth(flags, running);
   process.stderr.write(shownOn(process.stderr, notYetText(flags, sameCommand(), running)));
-  return given.detach ? printRunning(flags, running, "Already running") : await attach(flags, running);
+  return given.detach ? printRunning(flags, running, { started: false }) : await attach(flags, running);
 }
 
 async function start(flags: Flags): Promise<number> {
@@ -184,7 +184,7 @@ async function detach(flags: Flags): Promise<number> {
       started.problem ?? `it ended again; see ${logFileOf(UP_DIRECTORY, "coordinator")}`,
     );
   process.stderr.write(started.warnings);
-  return printRunning(flags, running, "Running in the background");
+  return printRunning(flags, running, { started: true });
 }
 
 /** Detects the parent's exit by polling: the system then reparents this process. */
@@ -197,7 +197,13 @@ function whenOrphaned(leave: () => void): void {
   }, PARENT_POLL_MS).unref();
 }
 
-function printRunning(flags: Flags, running: RunningCluster, how: string): number {
+function printRunning(flags: Flags, running: RunningCluster, { started }: { readonly started: boolean }): number {
+  if (flags.json) {
+    const { address, nodes, redis } = running;
+    process.stdout.write(`${JSON.stringify({ status: "ok", started, address, nodes, redisPort: redis })}\n`);
+    return 0;
+  }
+  const how = started ? "Running in the background" : "Already running";
   const lines = [`${how}: ${partsText(running)}.`, ...nextStepLines(flags), ...redisLine(flags, running.redis)];
   process.stdout.write(shownOn(process.stdout, `${lines.join("\n")}\n`));
   return 0;

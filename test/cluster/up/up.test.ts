@@ -57,6 +57,15 @@ test("`up --detach` leaves a cluster behind that commands find, a second `up` jo
   expect(tuned.err).toMatch(/does not remember these values:\n.*\n {2}--election-timeout 60000\n/);
   const same = await runtime([...UP, "--detach", "--max-value", String(VALUE_BYTES_MAX_DEFAULT)]);
   expect(same).toMatchObject({ err: "", status: 0 });
+  const [, address = "", ownPort = ""] = /coordinator ([\d.]+:(\d+))/.exec(begun.out) ?? [];
+  const asJson = await runtime(["up", "--detach", "--json", "--port", ownPort, "--no-http", "--cluster-file", "other"]);
+  expect.soft(asJson.err).toMatch(/--cluster-file is ignored.*\n.* To use --no-http, first/);
+  expect(JSON.parse(asJson.out)).toMatchObject({
+    status: "ok",
+    started: false,
+    address,
+    nodes: [{ id: "A" }, { id: "B" }],
+  });
   expect(await runtime(["up"], { input: "get apple\n" })).toMatchObject({ out: "apple -> 123\n", status: 0 });
   if (process.platform === "linux") {
     const atTerminal = ["-qec", `"${process.execPath}" "${RUNTIME}" --no-http --port ${await freePort()}`, "/dev/null"];
@@ -72,7 +81,7 @@ test("`up --detach` leaves a cluster behind that commands find, a second `up` jo
   const [, node = ""] = /A \((.*?)\)/.exec(begun.out) ?? [];
   expect((await runtime(["repair", "--connect", node])).status).toBe(0); // any node will do to begin with
   expect((await runtime(["stats", "--connect", node])).out).toContain("Nodes: 2\n");
-  const session = await openSession(/coordinator ([\d.:]+)/.exec(begun.out)?.[1] ?? "", PATIENT);
+  const session = await openSession(address, PATIENT);
   const { http } = session.hello;
   await session.close();
   const added = await fetch(`http://${http}/console/nodes`, { method: "POST" }); // the console's button
