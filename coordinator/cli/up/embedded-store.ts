@@ -144,18 +144,24 @@ export async function checkOnlyCopy(store: string): Promise<void> {
   }
 }
 
-/** Names the stores of applications nearby that this cluster does not serve. */
-export function otherStoresText(): string {
+/**
+ * Names the stores of applications nearby that this cluster does not serve.
+ * @param nodes A user who asks for one, as for a restore, does not mean to grow a store.
+ */
+export function otherStoresText(nodes?: number): string {
   const own = identityOf(UP_DIRECTORY);
   const above = findDefaultSeeds(process.cwd(), {}).files.map((file) => path.dirname(path.dirname(file)));
   const stores = [...new Set([...directoriesBelow(), ...above])].filter(
     (directory) => isEmbedded(storeDirectory(directory)) && identityOf(storeDirectory(directory)) !== own,
   );
   const cluster = nodesWithData(UP_DIRECTORY).length === 0 ? "This new cluster is empty" : "This is another cluster";
-  const lines = stores.flatMap((directory) => [
-    `${cluster}. Your application's store is in ${safeText(directory)}.`,
+  const advice = (directory: string): string[] => [
     `To grow that instead: ./runtime down, move ${UP_DIRECTORY} away, and then`,
     `  ./runtime up ${safeText(shellText([directory.startsWith("-") ? `./${directory}` : directory]))} --nodes 3`,
+  ];
+  const lines = stores.flatMap((directory) => [
+    `${cluster}. Your application's store is in ${safeText(directory)}.`,
+    ...(nodes === 1 ? [] : advice(directory)),
   ]);
   return lines.map((line) => `${line}\n`).join("");
 }

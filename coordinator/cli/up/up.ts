@@ -72,7 +72,7 @@ async function start(flags: Flags): Promise<number> {
   checkNodePorts(flags);
   await checkStore(UP_DIRECTORY);
   if (!flags.background) await checkOnlyCopy(UP_DIRECTORY);
-  if (!flags.background) process.stderr.write(shownOn(process.stderr, otherStoresText()));
+  if (!flags.background) process.stderr.write(shownOn(process.stderr, otherStoresText(flags.nodes)));
   try {
     createDataDirectory(UP_DIRECTORY);
   } catch {

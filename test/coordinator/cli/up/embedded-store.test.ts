@@ -74,6 +74,11 @@ test("a new cluster says that it is empty, also in a subdirectory of the project
   expect(otherStoresText()).toMatch(/^This new cluster is empty\. .* in \.\.\/data\.\n[^]* up \.\.\/data --nodes 3\n$/);
 });
 
+test("a cluster of one node, as for a restore, gets no advice to grow the store that it replaces", () => {
+  storeIn("damaged");
+  expect(otherStoresText(1)).toBe("This new cluster is empty. Your application's store is in damaged.\n");
+});
+
 test("the link survives a move of the project, and is not replaced if the store is gone", async () => {
   storeIn("store");
   await linkStore("store");
