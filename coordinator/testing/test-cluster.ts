@@ -8,6 +8,7 @@ import path from "node:path";
 import { connect, type KvClient } from "../../shared/client/client.ts";
 import type { ConnectOptions } from "../../shared/client/options.ts";
 import { openSession } from "../../shared/client/connection/session.ts";
+import { knownOptions } from "../../shared/client/warnings.ts";
 import { KvError } from "../../shared/errors.ts";
 import { ELECTION_TIMEOUT_MS_MAX, ELECTION_TIMEOUT_MS_MIN, VALUE_BYTES_MAX_DEFAULT } from "../../shared/limits.ts";
 import { formatAddress } from "../../shared/model/address.ts";
@@ -34,6 +35,7 @@ export interface ClusterOptions {
   readonly electionTimeoutMs?: number;
 }
 
+const OPTIONS = ["nodes", "coordinators", "replicas", "valueBytesMax", "electionTimeoutMs"] as const;
 const NODES_MAX = 26;
 const COORDINATORS_MAX = 5;
 const ADD_TIMEOUT_MS = 20_000;
@@ -44,10 +46,8 @@ const ADD_TIMEOUT_MS = 20_000;
 const IGNORED_TOKEN = "no-token-is-required";
 
 /** `startCluster`. @param connectClient That of the caller's copy of the client library */
-export async function startClusterFor(
-  connectClient: typeof connect,
-  options: ClusterOptions = {},
-): Promise<TestCluster> {
+export async function startClusterFor(connectClient: typeof connect, given: ClusterOptions = {}): Promise<TestCluster> {
+  const options = knownOptions("startCluster", given, OPTIONS);
   const { nodes = 1, coordinators = 1, electionTimeoutMs = ELECTION_TIMEOUT_MS_MIN } = options;
   checkRange("nodes", nodes, 1, NODES_MAX);
   checkRange("coordinators", coordinators, 1, COORDINATORS_MAX);
