@@ -1,8 +1,9 @@
 // How a watch ends, and what it does to others, with a real cluster in this process.
-import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import { ChangeFeed } from "../../../shared/client/watches/change-feed.ts";
 import type { Change, KvClient } from "../../../shared/client/client.ts";
+import { timeSource } from "../../../shared/process/time-source.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { soon } from "../../support/polling.ts";
 
@@ -144,4 +145,33 @@ test("a watch from now on has no cursor before it begins, and its first change c
     expect(first.cursor).toMatch(/^\d/);
     for await (const { key } of kv.watch({ prefix, since: first.cursor })) if (key === first.key) break;
   }
+});
+
+test("`ready` warns if the loop stays at the change at which it was read", async () => {
+  onTestFinished(() => void vi.restoreAllMocks());
+  const warn = vi.spyOn(process, "emitWarning").mockReturnValue();
+  const started = vi.spyOn(timeSource, "setTimeout");
+  const cleared = vi.spyOn(timeSource, "clearTimeout");
+  using watch = kv.watch({ prefix: "present:" });
+  const timersOfReady = (): number => {
+    started.mockClear();
+    watch.ready.catch(() => {});
+    return started.mock.calls.length;
+  };
+  const loop = watch[Symbol.asyncIterator]();
+  expect(timersOfReady()).toBe(0);
+
+  await loop.next();
+  expect(timersOfReady()).toBe(1);
+  const timer: unknown = started.mock.results[0]?.value;
+  await loop.next();
+  expect(cleared.mock.calls.flat()).toContain(timer);
+
+  expect(timersOfReady()).toBe(1);
+  started.mock.lastCall?.[0]();
+  expect(warn).toHaveBeenCalledWith(expect.any(String), { code: "HOLDFAST_READY_IN_LOOP" });
+
+  for (let handled = 2; handled < 20; handled++) await loop.next();
+  await Promise.all([loop.next(), watch.ready.then(() => kv.put("present:0", "1"))]);
+  expect(timersOfReady()).toBe(0);
 });
