@@ -42,6 +42,7 @@ export async function findCollections(
     const definition = definitionIn(values[place]?.text);
     return definition ? [{ name, indexes: currentIndexes(definition) }] : [];
   });
+  // An estimate is no reason: `usage` only samples the large folders, or else reports a rest.
   return { collections, partial: other.keys > 0 || notes.length > 0 };
 }
 

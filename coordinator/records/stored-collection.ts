@@ -22,7 +22,6 @@ import { textOf } from "../../shared/client/collections/views.ts";
 import { firstEntries } from "../../shared/client/collections/walk.ts";
 import type { CommitOptions } from "../../shared/client/options.ts";
 import type { StandardSchema } from "../../shared/client/schema.ts";
-import type { Transaction } from "../../shared/client/transaction.ts";
 import { badRequest, isDamaged, KvError } from "../../shared/errors.ts";
 import { type Fields, fieldsIn, isObject, jsonIn } from "../../shared/json.ts";
 import { LIST_LIMIT_DEFAULT, SCAN_LIMIT_MAX } from "../../shared/limits.ts";
@@ -124,23 +123,6 @@ export class StoredCollection {
   async read(id: string): Promise<RecordText | undefined> {
     const entry = await this.#client.get(recordKey(this.#scope, id).key, { consistency: "quorum", ...this.limits });
     return entry ? { text: textOf(entry), version: entry.version, expiresAt: entry.expiresAt ?? undefined } : undefined;
-  }
-
-  /**
-   * Replaces the whole record, and keeps its expiry.
-   * @throws KvError CONDITION_FAILED: with `details.index` for a duplicate, and with
-   * `details.changed` if the record no longer has that version
-   */
-  async replace(id: string, record: Fields, version: string): Promise<void> {
-    if (record["id"] !== id) throw badRequest(`the id cannot change: keep "id": ${quotedKey(id)}`);
-    await this.#atVersion(id, version, (tx, expiresAt) => this.records.put({ ...record, id }, { tx, expiresAt }));
-  }
-
-  /** Without a version, it also removes a damaged record. @throws KvError as `replace` does */
-  async delete(id: string, version?: string): Promise<{ readonly found: boolean }> {
-    if (version === undefined) return await this.records.delete(id, this.limits);
-    await this.#atVersion(id, version, (tx) => this.records.delete(id, { tx }));
-    return { found: true };
   }
 
   /** A unique index gives at most one record. @throws KvError BAD_REQUEST, NOT_READY */
@@ -250,22 +232,6 @@ export class StoredCollection {
       if (typeof key !== "string" || typeof next !== "string") throw error;
       return { items: validIn(key, ""), next };
     }
-  }
-
-  async #atVersion(
-    id: string,
-    version: string,
-    write: (tx: Transaction, expiresAt: Date | undefined) => Promise<unknown>,
-  ): Promise<void> {
-    const isWritten = await this.#client.transaction(async (tx) => {
-      const entry = await tx.get(recordKey(this.#scope, id).key);
-      if (entry?.version !== version) return false;
-      await write(tx, entry.expiresAt ?? undefined);
-      return true;
-    }, this.limits);
-    if (isWritten) return;
-    const text = `another client has changed or deleted the record ${quotedKey(id)}; nothing was changed`;
-    throw new KvError("CONDITION_FAILED", text, { id, changed: true });
   }
 }
 

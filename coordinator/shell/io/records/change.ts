@@ -35,7 +35,7 @@ export async function update(action: Action): Promise<Reply> {
 export async function deleteRecord(action: Action): Promise<Reply> {
   const [id = ""] = action.words;
   beginWrite(action, id);
-  const { found } = await action.collection.delete(id);
+  const { found } = await action.collection.records.delete(id, action.collection.limits);
   if (!found) throw noRecord(action.target, quotedKey(id));
   return { lines: [escaped(`Deleted ${quotedKey(id)}.`)], json: { status: "ok", id } };
 }
