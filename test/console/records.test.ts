@@ -1,4 +1,4 @@
-// The console's table of records, and its key browser on the keys of a collection, in a real browser.
+// The console's table of records, and its key browser on the keys of a collection, in Chromium.
 import type { Browser, Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { addUsers, type Users } from "../coordinator/applications/users.ts";

@@ -13,6 +13,7 @@ import { LONG } from "../../support/long.ts";
 import { runLines } from "../shell/run-shell.ts";
 import { quoteWord } from "../../../coordinator/shell/parse.ts";
 import { ADMIN, type Asked, SHOP, Team } from "./team.ts";
+import { addUsers } from "./users.ts";
 
 /** They need no token. */
 const PUBLIC = ["/livez", "/readyz"];
@@ -33,8 +34,11 @@ function expectNothingOfOthers(answer: string, what: string): void {
 function requestsFor(route: Route, probes: readonly string[]): readonly (Asked & { readonly probe: string })[] {
   const { method, target, body } = exampleRequest(route);
   const query = route.query ?? {};
-  const takesKeys = /\{(?:key|name)\}/.test(route.path) || "prefix" in query || "key" in query || body !== undefined;
-  return (route.forApps && takesKeys ? probes : ["apple"]).map((probe) => {
+  const takesKeys =
+    /\{(?:key|name)\}/.test(route.path) ||
+    ["prefix", "key", "collection"].some((name) => name in query) ||
+    body !== undefined;
+  return (route.forApps && takesKeys ? probes : ["apple"]).flatMap((probe) => {
     const encoded = encodeURIComponent(probe);
     const withProbe = target
       .replace("/shop", `/${SHOP}`)
@@ -43,8 +47,31 @@ function requestsFor(route: Route, probes: readonly string[]): readonly (Asked &
       .replace(/\b(prefix|key)=[^&]*/, `$1=${encoded}${"values" in query ? "&values=true" : ""}`);
     const sent =
       body && (JSON.parse(JSON.stringify(body), (name, value) => (name === "key" ? probe : value)) as object);
-    return { method, target: withProbe, body: sent, probe };
+    return [{ method, target: withProbe, body: sent }, ...recordRequestsFor(route, probe)].map((asked) => ({
+      ...asked,
+      probe,
+    }));
   });
+}
+
+/** The console's routes for records take each probe as the name of a collection. */
+function recordRequestsFor({ method, path: at, query = {} }: Route, probe: string): readonly Asked[] {
+  if (!at.startsWith("/console/record")) return [];
+  const withQuery = (fields: Record<string, string>): Asked => ({
+    target: `${at}?${String(new URLSearchParams(fields))}`,
+  });
+  const selections = Object.entries({ "": "", id: "u0", email: "u0@example.org", city: "SECRET" });
+  if ("collection" in query)
+    return selections.map(([index, value]) => withQuery({ collection: probe, index, values: JSON.stringify([value]) }));
+  const key = `${probe}::record:u0`;
+  if (method === "GET") return [withQuery({ key }), withQuery({ key: `${probe}:definition~00` })];
+  const theirs = JSON.stringify({ id: "u0", email: "u0@example.org", city: "SECRET", age: 0 });
+  return [
+    { key, before: null, text: '{"id":"u0"}' },
+    { key, before: theirs, text: '{"id":"u0"}', confirmed: true },
+    { key, before: theirs, text: null },
+    { key: `${probe}::record:new`, before: null, text: '{"id":"new"}' },
+  ].map((body) => ({ method, target: at, body }));
 }
 
 /** A command with all its arguments, and once more with its option --prefix. */
@@ -97,6 +124,9 @@ describe.for([true, false])("with an admin token: %s", (hasAdminToken) => {
 
   beforeAll(async () => {
     team = await Team.start({ hasAdminToken });
+    for (const kv of [team.kv, team.kv.prefix(`${SHOP}/`)])
+      for (const name of ["apple", "SECRET"]) await addUsers(kv, 1, { name, city: "SECRET" });
+    for (const prefix of ["blog/", "news:"]) await addUsers(team.kv.prefix(prefix), 1, { name: "apple" });
     before = await team.ofOthers();
   });
   afterAll(() => team.close());
@@ -142,6 +172,10 @@ describe.for([true, false])("with an admin token: %s", (hasAdminToken) => {
         "batch",
         "usage",
         "console /",
+        "consoleCollections",
+        "consoleRecords",
+        "consoleRecord",
+        "consoleEditRecord",
       ]),
     );
     expect(await team.ofOthers()).toEqual(before);

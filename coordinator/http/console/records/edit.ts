@@ -101,7 +101,7 @@ async function ownerOf(kv: KvClient, key: string, limits: CommitOptions): Promis
   const client = at.prefix === "" ? kv : kv.prefix(at.prefix);
   const tenant = "tenant" in at ? at.tenant : undefined;
   const collection = await openCollection(client, at.name, { tenant, ...limits }).catch((error: KvError) => {
-    // Such as `prod:dns:record:1` with a token for `prod:dns:`, or a name that no collection can have.
+    // Such as `prod:dns:record:1` with a token for `prod:dns:`, or too long a name.
     if (error.code !== "FORBIDDEN" && error.code !== "TOO_LARGE") throw error;
     return undefined;
   });
