@@ -5,7 +5,7 @@
 // which records are stored (I11).
 import { badRequest, KvError } from "../../../errors.ts";
 import { fieldsIn, isObject } from "../../../json.ts";
-import { ATOMIC_BATCH_BYTES, ATOMIC_BATCH_KEYS } from "../../../limits.ts";
+import { ATOMIC_BATCH_KEYS } from "../../../limits.ts";
 import { clearTimeout, nextIteration, setTimeout } from "../../../process/timers.ts";
 import { onAbort } from "../../abort.ts";
 import { untracked } from "../../transactions/forgotten-tx.ts";
@@ -17,6 +17,9 @@ import type { UpkeepOptions } from "../types.ts";
 import type { TransactionView } from "../views.ts";
 import { type Insertion, insertRecord } from "../write.ts";
 
+// With the definition's key and the bytes of all keys, a batch still takes the fast path of `open`.
+const BATCH_KEYS = ATOMIC_BATCH_KEYS - 1;
+const BATCH_JSON_BYTES = 40 * 1024;
 const RUNNING_BATCHES_MAX = 8;
 /** How long the records of a slow source wait for a full batch. */
 const LINGER_MS = 50;
@@ -116,7 +119,7 @@ class Load {
     const claims = claimsOf(record, this.#unique);
     const keys = claims.length + this.#store.declaration.indexes.length - this.#unique.length;
     const bytes = Buffer.byteLength(record.text);
-    if (this.#filling.keys + keys > ATOMIC_BATCH_KEYS || this.#filling.bytes + bytes > ATOMIC_BATCH_BYTES) {
+    if (this.#filling.keys + keys > BATCH_KEYS || this.#filling.bytes + bytes > BATCH_JSON_BYTES) {
       this.#flush();
       await nextIteration();
     }
@@ -213,7 +216,7 @@ function claimsOf({ at, text }: Insertion, unique: readonly StoredIndex[]): stri
  * @throws KvError if the first is refused
  */
 async function insertLeading(store: Store, view: TransactionView, records: readonly Insertion[]): Promise<number> {
-  view.keysMax = ATOMIC_BATCH_KEYS;
+  view.keysMax = BATCH_KEYS;
   if (!view.mayAssume) await prefetch(store, view, records);
   for (const [place, record] of records.entries())
     try {
@@ -230,5 +233,5 @@ async function prefetch(store: Store, view: TransactionView, records: readonly I
   const { definition } = await store.definition.read(view);
   const unique = definition.indexes.filter((index) => index.unique);
   const keys = records.flatMap((record) => claimsOf(record, unique)).filter((key) => store.fits(key));
-  await view.getMany(keys.slice(0, ATOMIC_BATCH_KEYS));
+  await view.getMany(keys.slice(0, BATCH_KEYS));
 }
