@@ -8,7 +8,7 @@ import { checkOptions, checkText, type CommitOptions, kindOf, NO_OPTIONS } from 
 import { warnWithCode } from "../warnings.ts";
 import type { DeclaredIndex } from "./format.ts";
 import { isAnyOf } from "./lists/any-of.ts";
-import type { ListOptions, RecordWriteOptions, UpkeepOptions } from "./types.ts";
+import type { AnyOf, ListOptions, RecordWriteOptions, UpkeepOptions } from "./types.ts";
 
 const LIMITS = ["timeoutMs", "signal"];
 const RECORD = ["tx", ...LIMITS];
@@ -40,7 +40,7 @@ const OPTIONS = {
   repair: UPKEEP,
 } as const;
 
-const TYPES = {
+const TYPES = Object.entries({
   after: "string",
   reverse: "boolean",
   ignoreUndefined: "boolean",
@@ -49,20 +49,20 @@ const TYPES = {
   startsWith: "string",
   filter: "function",
   onProgress: "function",
-} as const;
+});
 
 export function checkCall(
   method: keyof typeof OPTIONS,
   options: RecordWriteOptions & ListOptions<unknown, never> & UpkeepOptions,
 ): void {
   if (options === NO_OPTIONS) return;
-  const given: Fields = {
-    ...fieldsOf(`the options of ${method}`, options, OPTIONS[method]),
-    after: options.after ?? undefined,
-  };
-  for (const [name, type] of Object.entries(TYPES))
-    if (given[name] !== undefined && typeof given[name] !== type)
-      throw badRequest(`${name} must be a ${type} or undefined, not ${kindOf(given[name])}`);
+  const given = fieldsOf(`the options of ${method}`, options, OPTIONS[method]);
+  for (const [name, type] of TYPES) {
+    if (!Object.hasOwn(given, name)) continue;
+    const value = name === "after" ? (options.after ?? undefined) : given[name];
+    if (value !== undefined && typeof value !== type)
+      throw badRequest(`${name} must be a ${type} or undefined, not ${kindOf(value)}`);
+  }
   const { limit = 1, offset, startsWith, tx, timeoutMs, signal, ttlMs, expiresAt } = options;
   checkOptions("expire", { timeoutMs, ttlMs, expiresAt });
   if (!Number.isInteger(limit) || limit < 1 || limit > LIST_LIMIT_MAX)
@@ -151,16 +151,16 @@ export function whereOf({ name, by, unique }: DeclaredIndex, where: unknown): Fi
   const missing = names.find((field) => given[field] === undefined);
   if (missing !== undefined)
     throw badRequest(`the index ${name} needs a value for ${missing}: pass null for the records that have none`);
-  let groups: Fields[] = [{}];
-  for (const field of names) {
-    const value = given[field];
-    const choices = !unique && isAnyOf(value) ? value.values : [value];
+  const varied = unique ? [] : names.filter((field) => isAnyOf(given[field]));
+  // A copy, so that a field named __proto__ stays one.
+  const fixed: Record<string, unknown> = { ...given };
+  for (const field of names) if (!varied.includes(field)) fixed[field] = scalarOf(field, given[field]);
+  let groups: Fields[] = [fixed];
+  for (const field of varied) {
+    const choices = (given[field] as AnyOf<unknown>).values.map((choice) => scalarOf(field, choice));
     if (groups.length * choices.length > LIST_GROUPS_MAX)
       throw new KvError("TOO_LARGE", `anyOf selects at most ${LIST_GROUPS_MAX} groups in all: use a filter for more`);
-    const longer: Fields[] = [];
-    for (const scalar of choices.map((choice) => scalarOf(field, choice)))
-      for (const group of groups) longer.push({ ...group, [field]: scalar });
-    groups = longer;
+    groups = groups.flatMap((group) => choices.map((choice) => ({ ...group, [field]: choice })));
   }
   return groups;
 }

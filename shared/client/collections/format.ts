@@ -130,8 +130,12 @@ export function groupsOf(scope: string, fields: Fields, index: StoredIndex): str
   let groups = [`${scope}${index.name}.${index.number}:`];
   for (const field of index.by) {
     const value = valueOf(fields, field);
-    const elements: readonly unknown[] = Array.isArray(value) && value.length > 0 ? value : [value];
-    const parts = new Set(elements.map((element) => encodeValue(element, field)));
+    if (!Array.isArray(value) || value.length === 0) {
+      const part = encodeValue(value, field);
+      groups = index.unique && part === NULL ? [] : groups.map((group) => group + part);
+      continue;
+    }
+    const parts = new Set(value.map((element) => encodeValue(element, field)));
     if (index.unique) parts.delete(NULL);
     const longer: string[] = [];
     // One more than the limit shows that the record is too large, and bounds a product of arrays.
