@@ -44,7 +44,7 @@ export async function withIssues(kv: KvClient, length: number): Promise<Issues> 
 }
 
 /** Each gets a collection with three records, and its client. */
-type Calls = Readonly<Record<string, (issues: Issues, kv: KvClient) => unknown>>;
+type Calls = Readonly<Record<string, (issues: Issues, kv: KvClient, library: Library) => unknown>>;
 
 const RECORDS: Calls = {
   get: async (issues) => [await issues.get("1", TIME_LIMITS), await issues.get("9")],
@@ -56,6 +56,19 @@ const RECORDS: Calls = {
   "insert against the schema": (issues) => issues.insert({ id: "new" } as Issue),
   "insert of too many entries": (issues) =>
     issues.insert({ ...NEW, labels: Array.from({ length: 10_000 }, (_, index) => String(index)) }),
+  insertMany: async (issues) => {
+    const reports: unknown[] = [];
+    return [
+      await issues.insertMany([NEW], { onProgress: (progress) => reports.push(progress), ...TIME_LIMITS }),
+      reports,
+    ];
+  },
+  "insertMany of a taken id": (issues) => issues.insertMany(new Set([NEW, { ...NEW, id: "1" }])),
+  upsert: async (issues) => {
+    const upsert = (slug: string): Promise<Issue> =>
+      issues.upsert("slug", { ...WEB, slug }, { insert: NEW, update: { rank: 9 } }, TIME_LIMITS);
+    return [await upsert(NEW.slug), await upsert(NEW.slug), await outcomeOf(() => upsert("other"))];
+  },
   put: async (issues) => [await issues.put({ ...NEW, id: "1" }, TIME_LIMITS), await issues.list("rank", WEB)],
   update: async (issues) => [
     await issues.update("1", { rank: undefined, labels: ["bug"] }, TIME_LIMITS),
@@ -107,6 +120,11 @@ const RANGES: Calls = {
     return [items, typeof after, await issues.list("rank", WEB, { after }), ofAnotherIndex];
   },
   "list of a range": (issues) => issues.list("rank", WEB, { from: 1, to: 3, reverse: true, limit: 500 }),
+  "list of anyOf": (issues, _kv, library) => issues.list("rank", { project: library["."].anyOf(["web", "app"]) }),
+  "list with a filter and an offset": (issues) =>
+    issues.list("rank", WEB, { filter: ({ rank }) => rank !== 2, offset: 1 }),
+  "count with startsWith": (issues) => issues.count("label", { labels: null }, { startsWith: "2" }),
+  "count without an index": (issues) => issues.count(TIME_LIMITS),
   "list with onInvalid": async (_issues, kv) => {
     const errors: unknown[] = [];
     await kv.putJson("issues::record:1", { ...WEB, id: "1", rank: 1 });
@@ -150,7 +168,7 @@ export async function useCollections(library: Library): Promise<void> {
   for (const [name, call] of Object.entries({ ...RECORDS, ...RANGES, ...UPKEEP }))
     await ask(`collection.${name}`, async (key) => {
       const kv = root.prefix(`${key}:`);
-      return await call(await withIssues(kv, 3), kv);
+      return await call(await withIssues(kv, 3), kv, library);
     });
   await checkingFailures(root.prefix("odd:"), useOddValues, () => ["issues::record:1", "issues::record:new"]);
   await root.close();
@@ -165,7 +183,9 @@ async function useOddValues(kv: KvClient): Promise<void> {
   await askOdd("collection.tenant", (odd) => issuesOf(kv).tenant(odd).get("1"));
   await askOdd("collection.get of an id", (odd) => issuesOf(kv).get(odd));
   await askOdd("collection.list of a value", (project) => issuesOf(kv).list("rank", { project }));
-  await askOddOptions("collection.list", "from to reverse limit after", (odd) => issuesOf(kv).list("rank", WEB, odd));
+  await askOddOptions("collection.list", "from to reverse limit after offset filter startsWith", (odd) =>
+    issuesOf(kv).list("rank", WEB, odd),
+  );
   await askOdd("collection.update of a patch", (odd) => issuesOf(kv).update("1", odd));
   await askOdd("collection.put of a field", (rank) => issuesOf(kv).put({ ...NEW, rank }));
   await askOddOptions("collection.put", "tx ttlMs expiresAt", (odd) => issuesOf(kv).put(NEW, odd));
