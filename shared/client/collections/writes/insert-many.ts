@@ -196,8 +196,8 @@ class Load {
     const storedIds = later.flatMap((batch) => idsIn(batch, 0, batch.stored));
     const unknownIds = unknown.flatMap((batch) => idsIn(batch, batch.stored, batch.sent));
     const others = storedIds.length + unknownIds.length > 0 ? " (see details.storedIds and unknownIds for more)" : "";
-    const cause = error.message.replace(/; nothing was (changed|sent)$/, "");
-    const text = `insertMany stopped, and has stored the first ${inserted} of its records${others}: ${cause}`;
+    const state = `insertMany stopped, and has stored the first ${inserted} of its records${others}`;
+    const text = `${state}. The step that stopped it: ${error.message}`;
     return new KvError(error.code, text, { ...error.details, inserted, storedIds, unknownIds });
   }
 }

@@ -64,7 +64,7 @@ test.each([
   const users = await prepared(UNIQUE);
   const error = await errorOf(users.insertMany(people(130).with(50, refused)));
   expect(error).toMatchObject({ code, details: { id: refused.id, inserted: 50, unknownIds: [] } });
-  expect(error.message).not.toContain("nothing was");
+  expect(error.message).toContain("has stored the first 50 of");
   expect(await storedIn(users)).toEqual(reportedBy(error));
 });
 
