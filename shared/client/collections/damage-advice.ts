@@ -11,7 +11,7 @@ interface Place {
   readonly internals: ClientInternals;
 }
 
-/** Returns any other error as it is. The commands are an operator's, so they have whole prefixes. */
+/** Returns any other error as it is. The commands are an operator's, with whole prefixes. */
 export function withDamageAdvice({ declaration: { name }, internals: { prefix } }: Place, error: unknown): unknown {
   // `clear` has another code once it has deleted records.
   if (!(error instanceof KvError) || (error.details["last"] ?? error.code) !== "DAMAGED") return error;

@@ -49,7 +49,7 @@ export class Store {
     this.#keyBytesMax = KEY_BYTES_MAX - 1 - Buffer.byteLength(internals.prefix);
   }
 
-  /** Transactions take the copies in turn. Copy 0 is for queries, which would wait for their locks. */
+  /** Transactions take the copies in turn. Copy 0 is for queries, which would wait for locks. */
   takeCopy(): number {
     return (this.#copy = (this.#copy % (DEFINITION_COPIES - 1)) + 1);
   }

@@ -96,7 +96,7 @@ export class Merge {
     if (scan.cursor === undefined && scan.position === undefined) this.emptyPrefixes.push(prefix);
   }
 
-  /** The cursor from one group may be too long for a key of another. A shorter one is equivalent. */
+  /** A cursor of one group may be too long for a key of another. A shorter one is equivalent. */
   #boundIn(prefix: string, bound: string): string {
     if (this.#range.prefixes.size === 1 || this.#store.fits(prefix + bound)) return bound;
     let start = "";

@@ -12,7 +12,7 @@ useStore();
 const bump = ({ runs = 0 }: Fields): Fields => ({ runs: Number(runs) + 1 });
 const endOf = (call: Promise<unknown>): Promise<unknown> => call.catch((error: unknown) => (error as KvError).code);
 
-/** A collection with the record `a`, and a count of its commits. The first ones fail with the codes. */
+/** A collection with the record `a`, whose first commits fail with the codes. */
 async function counting(...codes: ErrorCode[]): Promise<{ users: Users; commits: () => number }> {
   await (await prepared({})).insert({ id: "a" });
   let commits = 0;
