@@ -105,7 +105,9 @@ async function staticChecks() {
   // The compiler and the linter are Go programs that keep most of what they allocate.
   const env = { GOGC: "400", ...process.env };
   // The linter has to compute all types anyway, so it also reports the compiler's errors.
-  if (!(await runTool("oxlint", "oxlint", ["--type-aware", "--type-check"], env))) failed.push("lint or types");
+  // An example has no types until it is installed, so its own test lints it.
+  const lint = ["--type-aware", "--type-check", "--ignore-pattern=docs/examples"];
+  if (!(await runTool("oxlint", "oxlint", lint, env))) failed.push("lint or types");
   if (!(await runTool("oxfmt", "oxfmt", ["--check"]))) failed.push("format");
   if (!(await runTool("typescript", "tsc", ["-p", "coordinator/http/console/jsconfig.json"], env)))
     failed.push("console types");

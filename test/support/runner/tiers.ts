@@ -65,8 +65,16 @@ export const GROUPS: Readonly<Record<string, readonly string[]>> = {
     "cluster/releases/token-names.",
     "cluster/releases/too-old.",
     "cluster/releases/types.",
+    "docs/conduit.",
   ],
-  pages: ["console/embedded.", "console/page.", "console/signed-in.", "docs/deploy-open.", "docs/procedures."],
+  pages: [
+    "console/embedded.",
+    "console/page.",
+    "console/records.",
+    "console/signed-in.",
+    "docs/deploy-open.",
+    "docs/procedures.",
+  ],
 };
 
 export const TIERS = ["quick", "gate", ...Object.keys(GROUPS)];

@@ -1,0 +1,71 @@
+// What takes more than one call of a collection. The routes make all other calls themselves.
+import { anyOf } from "holdfast";
+import { type Article, type Comment, type Db, pairId, type User } from "./collections.ts";
+
+/** The limit of `anyOf`. */
+export const FOLLOWS_MAX = 1_000;
+
+type Paging = { offset: number; limit: number };
+type Search = { tag: string | undefined; author: User | undefined; fan: User | undefined };
+export type Page = [page: { items: Article[] }, total: number];
+
+export async function feed({ articles, follows }: Db, user: User, paging: Paging): Promise<Page> {
+  const followed = await toArray(follows.iterate("byUser", { user: user.id }));
+  const where = { author: anyOf(followed.slice(0, FOLLOWS_MAX).map(({ author }) => author)) };
+  const newest = { ...paging, reverse: true };
+  return Promise.all([articles.list("byAuthor", where, newest), articles.count("byAuthor", where)]);
+}
+
+export async function search({ articles, favorites }: Db, { tag, author, fan }: Search, paging: Paging): Promise<Page> {
+  const newest = { ...paging, reverse: true };
+  const filter = (one: Article): boolean =>
+    (!tag || one.tagList.includes(tag)) && (!author || one.author === author.id);
+  const pageOf = (all: Article[]): Page => [{ items: all.slice(paging.offset).slice(0, paging.limit) }, all.length];
+  if (fan) {
+    // There is no join: read the ids, and then their records.
+    const liked = await toArray(favorites.iterate("byUser", { user: fan.id }));
+    const found = (await articles.getMany(liked.map(({ article }) => article))).filter((one) => one !== null);
+    return pageOf(found.filter(filter).sort((a, b) => b.createdAt.getTime() - a.createdAt.getTime()));
+  }
+  if (author) {
+    const where = { author: author.id };
+    if (tag) return pageOf(await toArray(articles.iterate("byAuthor", where, { reverse: true, filter })));
+    return Promise.all([articles.list("byAuthor", where, newest), articles.count("byAuthor", where)]);
+  }
+  if (!tag) return Promise.all([articles.list("recent", {}, newest), articles.count("recent", {})]);
+  return Promise.all([articles.list("byTag", { tagList: tag }, newest), articles.count("byTag", { tagList: tag })]);
+}
+
+export async function recentTags({ articles }: Db): Promise<string[]> {
+  const { items } = await articles.list("recent", {}, { reverse: true, limit: 100 });
+  return [...new Set(items.flatMap(({ tagList }) => tagList))];
+}
+
+/** A foreign key: the transaction reads the article, so it only commits while that exists. */
+export async function addComment(db: Db, comment: Omit<Comment, "id">): Promise<Comment | null> {
+  const id = String((await db.kv.increment("last-comment")).value); // the API wants a number
+  return db.kv.transaction(async (tx) => {
+    return (await db.articles.get(comment.article, { tx })) && db.comments.insert({ ...comment, id }, { tx });
+  });
+}
+
+export async function addFavorite(db: Db, user: User, article: Article): Promise<void> {
+  const favorite = { id: pairId(user, article), user: user.id, article: article.id };
+  await db.kv.transaction(async (tx) => {
+    if (await db.articles.get(article.id, { tx })) await db.favorites.put(favorite, { tx });
+  });
+}
+
+/** The article goes first, so it gets no new children. A crash can only leave invisible ones. */
+export async function deleteArticle({ articles, comments, favorites }: Db, article: string): Promise<void> {
+  await articles.delete(article);
+  for await (const { id } of comments.iterate("on", { article })) await comments.delete(id);
+  for await (const { id } of favorites.iterate("on", { article })) await favorites.delete(id);
+}
+
+/** `Array.fromAsync`, which Node.js 20 lacks. */
+export async function toArray<Item>(source: AsyncIterable<Item>): Promise<Item[]> {
+  const items: Item[] = [];
+  for await (const item of source) items.push(item);
+  return items;
+}
