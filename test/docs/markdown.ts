@@ -32,9 +32,9 @@ export function linksOf({ text }: Page): string[] {
   return [...markdown, ...html].map(([, target = ""]) => target);
 }
 
-/** The anchors that GitHub makes from the headings of a page, for links with `#`. */
+/** The targets of links with `#`: explicit anchors, and those that GitHub makes from headings. */
 export function anchorsOf({ text }: Page): Set<string> {
-  const anchors = new Set<string>();
+  const anchors = new Set<string>(text.match(/(?<=<a id=")[^"]+/g));
   for (const [, heading = ""] of text.replace(FENCED, "").matchAll(/^#{1,6} +(.+)$/gm)) {
     const name = heading
       .toLowerCase()

@@ -1,0 +1,22 @@
+// The pages of docs/reference/ are snapshots of the build, so this fails if they are stale.
+import path from "node:path";
+import { beforeAll, expect, test } from "vitest";
+import { buildProgram } from "../../support/processes/node-process.ts";
+import { ROOT } from "../terminal.ts";
+import { apiPages, HAS_TYPEDOC } from "./api.ts";
+import { commandsPage } from "./commands.ts";
+
+const ADVICE = "To regenerate it: npm test -- docs/reference --update";
+
+async function expectPage(name: string, text: string): Promise<void> {
+  const file = path.join(ROOT, "docs", "reference", `${name}.md`);
+  await expect(`${text}\n<!-- This page is generated. ${ADVICE} -->\n`).toMatchFileSnapshot(file, ADVICE);
+}
+
+beforeAll(() => buildProgram());
+
+test("the reference of the commands is their help", () => expectPage("commands", commandsPage()));
+
+test.skipIf(!HAS_TYPEDOC)("the reference of the API has the built declarations", async () => {
+  for (const [name, text] of Object.entries(apiPages())) await expectPage(name, text);
+});
