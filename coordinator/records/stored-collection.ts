@@ -4,6 +4,7 @@
 // keeps them right with a schema that accepts everything. Nothing here changes a definition.
 import type { KvClient } from "../../shared/client/client.ts";
 import { checkName } from "../../shared/client/collections/arguments.ts";
+import { withDamageAdvice } from "../../shared/client/collections/damage-advice.ts";
 import { declarationOf } from "../../shared/client/collections/declaration.ts";
 import {
   type Definition,
@@ -96,6 +97,7 @@ export class StoredCollection {
   readonly conflicts: Conflicts;
   readonly limits: CommitOptions;
   readonly #client: KvClient;
+  readonly #store: Store;
   readonly #scope: string;
   readonly #onInvalid: OpenOptions["onInvalid"];
 
@@ -116,8 +118,8 @@ export class StoredCollection {
       onInvalid: ({ details }: KvError) => onInvalid?.(String(details["id"])),
     } as never);
     this.records = (tenant === undefined ? whole : whole.tenant(tenant)) as unknown as Records;
-    const store = new Store(client, declarationOf(name, { schema: ANYTHING }));
-    this.conflicts = new Conflicts(store, this.#scope, definition.indexes);
+    this.#store = new Store(client, declarationOf(name, { schema: ANYTHING }));
+    this.conflicts = new Conflicts(this.#store, this.#scope, definition.indexes);
   }
 
   async read(id: string): Promise<RecordText | undefined> {
@@ -192,6 +194,11 @@ export class StoredCollection {
     return typed;
   }
 
+  /** Adds the library's advice for a damaged record, which the errors of plain reads lack. */
+  explained(error: unknown): unknown {
+    return withDamageAdvice(this.#store, error);
+  }
+
   async #hasEntries(index: StoredIndex, values: Fields): Promise<boolean> {
     const [group] = groupsOf(this.#scope, values, index);
     if (group === undefined) return false;
@@ -237,7 +244,7 @@ export class StoredCollection {
 
 /** The text itself is last. Quotes, as in JSON, tell the text "5" from the number. */
 function meaningsOf(text: string): unknown[] {
-  const json = jsonIn(text);
+  const json = jsonIn(/^(?:true|false)$/i.test(text) ? text.toLowerCase() : text);
   if (json === undefined || isObject(json) || (typeof json === "number" && !fitsNumber(text))) return [text];
   return [json, text];
 }

@@ -60,6 +60,7 @@ test("a typed value means the type that the index has", async () => {
     6: "6",
     "007": "007",
     true: true,
+    FALSE: false,
     null: null,
     "a=b": "a=b",
     "": "",
@@ -196,7 +197,7 @@ test("a damaged record stops no export, and the advice of repair removes it", as
   await openStore();
   expect(await run("records users export -")).toMatchObject({ status: 1, output: ndjson([BOB]) });
   for (const words of ["get damaged", "update damaged {}", "list age age=30"])
-    expect((await run(`records users ${words}`)).errors, words).toMatch(/records users (check|delete)/);
+    expect((await run(`records users ${words}`)).errors, words).toContain("records users delete damaged");
   const repaired = await run("records users repair");
   expect(repaired).toMatchObject({
     status: 1,

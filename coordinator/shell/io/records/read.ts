@@ -2,11 +2,11 @@
 // record a line.
 import { KvError } from "../../../../shared/errors.ts";
 import { LIST_LIMIT_MAX } from "../../../../shared/limits.ts";
-import { quotedKey } from "../../../../shared/text.ts";
+import { quotedKey, shellWord } from "../../../../shared/text.ts";
 import type { PlainRecord, Selection } from "../../../records/stored-collection.ts";
 import type { Reply, ShellContext } from "../../command.ts";
 import { UsageError } from "../../failure.ts";
-import { numberOption, quoteWord } from "../../parse.ts";
+import { numberOption } from "../../parse.ts";
 import { escaped, jsonText } from "../../text.ts";
 import { type Action, commandFor, type Target } from "./action.ts";
 import { recordTable } from "./table.ts";
@@ -38,7 +38,7 @@ export async function list(action: Action): Promise<Reply> {
   });
   const json = { status: "ok", items, next };
   if (items.length === 0) return { lines: [], notes: ["No records."], json };
-  const notes = next === undefined ? [] : [`For the next page, add \`--after ${quoteWord(next)}\``];
+  const notes = next === undefined ? [] : [`For the next page, add \`--after ${escaped(shellWord(next))}\``];
   return { lines: context.isTerminal ? recordTable(items, context) : items.map(jsonText), notes, json };
 }
 

@@ -3,7 +3,7 @@ import type { KvClient } from "../../../../shared/client/client.ts";
 import { rootOf, type StoredIndex } from "../../../../shared/client/collections/format.ts";
 import { firstEntries } from "../../../../shared/client/collections/walk.ts";
 import type { CommitOptions } from "../../../../shared/client/options.ts";
-import { isDamaged, KvError } from "../../../../shared/errors.ts";
+import { KvError } from "../../../../shared/errors.ts";
 import { DEADLINE_MS_MAX } from "../../../../shared/limits.ts";
 import { quotedKey } from "../../../../shared/text.ts";
 import { findCollections } from "../../../records/definitions.ts";
@@ -49,26 +49,13 @@ export async function runRecords(
   const collection = await openCollection(kv, name, { prefix, tenant, onInvalid: () => invalid++, ...limits });
   if (!collection) throw await noDefinition(kv, target, limits);
   const reply = await ACTIONS[action]({ context, target, collection, words, args }).catch((error: unknown) => {
-    throw withAdvice(error, target);
+    throw collection.explained(error);
   });
   if (invalid === 0) return reply;
   context.warn(
     `Warning: left out ${countOf(invalid, "invalid or damaged record")}. See ${commandFor(target, "check")}.`,
   );
   return { ...reply, json: { ...reply.json, invalid }, status: 1 };
-}
-
-/** The usual advice for a damaged key is a put, which would bypass the indexes. */
-function withAdvice(error: unknown, target: Target): unknown {
-  if (!isDamaged(error)) return error;
-  const key = String(error.details["key"]);
-  if ((collectionKeyOf(key)?.kind ?? "definition") === "definition") return error;
-  const advice = `${commandFor(target, "check")} says what to do`;
-  return new KvError(
-    error.code,
-    `a record or an index entry of ${target.name} is damaged on disk; ${advice}`,
-    error.details,
-  );
 }
 
 function checkName({ name, prefix = "", tenant }: Target): void {
