@@ -233,10 +233,11 @@ function erasing(random: Random): Scenario {
   return { ...streaming(random), applications };
 }
 
-/** Two releases use a collection while its indexes change, and SQLite judges them (I1–I8). */
+/** Two releases use a collection while its indexes change, and SQLite judges them (I1–I12). */
 function collections(random: Random): Scenario {
   const timeoutMs = pick(random, [400, 2_000]);
   const pageKeys = constantId("shared/client/collections/walk.ts", "PAGE_KEYS");
+  const mergedEntries = constantId("shared/client/collections/lists/merge.ts", "MERGED_ENTRIES_MAX");
   const cluster: Scenario = {
     ...only(random, 1, { does: "collections", clients: 1, rounds: 1, pauseMsMax: 0, timeoutMs }),
     nodes: pick(random, [1, 3, 3, 4]),
@@ -259,7 +260,10 @@ function collections(random: Random): Scenario {
     downMsMax: 1_000,
     // With most thresholds lowered, the walks make a run five times as long.
     thresholdShare: pick(random, [0, 0.05, 0.2]),
-    thresholds: chance(random, 0.6) ? { [pageKeys]: between(random, 5, 40) } : {},
+    thresholds: {
+      ...(chance(random, 0.6) && { [pageKeys]: between(random, 5, 40) }),
+      ...(chance(random, 0.25) && { [mergedEntries]: between(random, 2, 4) }),
+    },
     quorumReaders: false,
     pubsub: false,
   };

@@ -1,4 +1,5 @@
-// Scripted scenarios for collections (I1 to I8), with the two releases of the shape `collections`.
+// Scripted scenarios for collections (I1 to I12), with the releases of the shape `collections`.
+import { anyOf } from "../../../shared/client/client.ts";
 import { createCollection } from "../../../shared/client/collections/collection.ts";
 import type { Fields } from "../../../shared/json.ts";
 import { constantId } from "../mutants/thresholds.ts";
@@ -6,8 +7,8 @@ import { sleep } from "../workloads/application.ts";
 import { asResult } from "../workloads/collections/library-calls.ts";
 import { type Instance, instanceOf, type Issues, NAME, schemaOf } from "../workloads/collections/releases.ts";
 import { allowStalls, stall } from "../workloads/collections/stalls.ts";
-import { withClient } from "./client-library.ts";
-import type { Script, Scripts } from "./script.ts";
+import { CLIENT, outcomeOf, withClient } from "./client-library.ts";
+import type { Script, ScriptedCluster, Scripts } from "./script.ts";
 
 const ANN = { owner: "ann" };
 const SMALL_PAGES = { [constantId("shared/client/collections/walk.ts", "PAGE_KEYS")]: 1 };
@@ -17,19 +18,55 @@ function issue(id: string, fields: Fields = {}): Fields {
 }
 
 /** Begins with the old release's indexes and the record `a`. An error gives its code. */
-function withIssues(use: (app: Instance) => Promise<unknown>): Script["run"] {
+function withIssues(use: (app: Instance, cluster: ScriptedCluster) => Promise<unknown>): Script["run"] {
   return (cluster) =>
     withClient(cluster, async (kv) => {
       const app = instanceOf(allowStalls(kv));
       await app.old.prepare();
       await app.old.insert(issue("a", { codes: [1] }));
-      return await use(app).catch((error: unknown) => asResult(error).code);
+      return await use(app, cluster).catch((error: unknown) => asResult(error).code);
     });
 }
 
 /** Stores the indexes of a release, and ends before it has built anything. */
 async function beginBuild(issues: Issues): Promise<void> {
   await Promise.allSettled([issues.prepare(stall("before scanPage", () => Promise.reject(new Error("killed"))))]);
+}
+
+/** Adds the records `b` to `d`. @returns the ids in the first page of all four */
+function firstPage(options: Parameters<Issues["list"]>[2]): Script["run"] {
+  return withIssues(async ({ old }) => {
+    await old.insertMany(["b", "c", "d"].map((id) => issue(id)));
+    return (await old.list("main", { open: true }, options)).items.map(({ id }) => id);
+  });
+}
+
+/** Loads two records in two commits, of which the first is slow. @returns the error's report */
+function overtakenLoad(first: Fields, second: Fields): Script["run"] {
+  async function* records(): AsyncGenerator<Fields> {
+    yield first;
+    await sleep(200);
+    yield second;
+  }
+  return withIssues(({ old }) =>
+    old
+      .insertMany(
+        records(),
+        stall("before commit", () => sleep(1_000)),
+      )
+      .catch(reportOf),
+  );
+}
+
+function reportOf(error: unknown): unknown[] {
+  const { inserted, storedIds, unknownIds } = asResult(error).details;
+  return [inserted, storedIds, unknownIds];
+}
+
+/** From its next commit on, nothing reaches the client. @returns a function that ends this */
+function loseAnswers(cluster: ScriptedCluster): () => void {
+  let hasCommitted = false;
+  return cluster.drop(({ to, message }) => (hasCommitted ||= message["op"] === "atomic") && to === CLIENT);
 }
 
 /** The new release builds its indexes again before a `prune` deletes their old entries. */
@@ -43,10 +80,20 @@ const REBUILT_DURING_PRUNE: Script = {
   withoutRule: 0,
 };
 
+const BUILD_OVER_DUPLICATES: Script = {
+  run: withIssues(async (app) => {
+    await app.old.insert(issue("b", { codes: [1] }));
+    await app.new.prepare();
+    return "ready";
+  }),
+  withRule: "CONDITION_FAILED",
+  withoutRule: "ready",
+};
+
 export const COLLECTION_SCRIPTS: Scripts = {
   I1: {
     run: withIssues(async (app) => {
-      const throughBuild = stall("after get issues::title", () => app.new.prepare());
+      const throughBuild = stall("before commit", () => app.new.prepare());
       await app.old.insert(issue("b"), throughBuild);
       return await app.new.count("main", ANN);
     }),
@@ -78,14 +125,24 @@ export const COLLECTION_SCRIPTS: Scripts = {
     withoutRule: 3,
   },
 
-  // The build has given `a` the entry, and has yet to read its duplicate when that is deleted.
+  "I2-assumed": {
+    run: withIssues(async ({ old }) => (await old.insert(issue("b", { title: "a" })))["title"]),
+    withRule: "CONDITION_FAILED",
+    withoutRule: "a",
+  },
+
+  // The build has given one record the entry, and has yet to read its duplicate when that is deleted.
   "I2-rival": {
     run: withIssues(async (app) => {
       await app.old.insert(issue("b", { codes: [1] }));
-      await app.new.prepare(stall("before get issues::record:b", () => sleep(200).then(() => app.old.delete("b"))));
-      return (await app.new.find("code", { codes: 1 }))?.["id"];
+      const throughDelete = stall("before get issues::record:", async () => {
+        const { entries } = await app.kv.scanPage({ prefix: "issues::code", values: true });
+        await app.old.delete(entries[0]?.text() === "a" ? "b" : "a");
+      });
+      await app.new.prepare(throughDelete);
+      return (await app.new.find("code", { codes: 1 }))?.["codes"];
     }),
-    withRule: "a",
+    withRule: [1],
     withoutRule: undefined,
   },
 
@@ -119,6 +176,17 @@ export const COLLECTION_SCRIPTS: Scripts = {
     }),
     withRule: 0,
     withoutRule: 1,
+  },
+
+  "I3-repair": {
+    run: withIssues(async ({ kv, old }) => {
+      await kv.putJson("issues::record:b", issue("b"), { ttlMs: 1_000 });
+      await old.repair();
+      await sleep(1_100);
+      return await old.count("every", {});
+    }),
+    withRule: 1,
+    withoutRule: 2,
   },
 
   I4: {
@@ -183,22 +251,34 @@ export const COLLECTION_SCRIPTS: Scripts = {
 
   I6: {
     run: withIssues(async (app) => {
-      await app.new.prepare(stall("after get issues::record:a", () => app.old.delete("a")));
+      await app.new.prepare(stall("after scanPage", () => app.old.delete("a")));
       return await app.new.count("main", ANN);
     }),
     withRule: 0,
     withoutRule: 1,
   },
 
-  "I6-duplicate": {
-    run: withIssues(async (app) => {
-      await app.old.insert(issue("b", { codes: [1] }));
-      await app.new.prepare();
-      return "ready";
+  "I6-repair": {
+    run: withIssues(async ({ kv, old }) => {
+      await kv.putJson("issues::record:b", issue("b"));
+      await old.repair(stall("after get issues::record:b", () => old.delete("b")));
+      return await old.count("every", {});
     }),
-    withRule: "CONDITION_FAILED",
-    withoutRule: "ready",
+    withRule: 1,
+    withoutRule: 2,
   },
+
+  "I6-definition": {
+    run: withIssues(async (app) => {
+      await app.new.prepare(stall("after scanPage", () => app.old.prune()));
+      return (await app.new.check()).map(({ kind }) => kind);
+    }),
+    withRule: [],
+    withoutRule: ["stray", "stray", "stray"],
+  },
+
+  "I6-duplicate": BUILD_OVER_DUPLICATES,
+  "I6-taken": BUILD_OVER_DUPLICATES,
 
   // During the build, its indexes are dropped, and stored again with other numbers.
   I7: {
@@ -258,6 +338,113 @@ export const COLLECTION_SCRIPTS: Scripts = {
       return (await stricter.insert(issue("b", { title: "a" })))["title"];
     }),
     withRule: "CONDITION_FAILED",
+    withoutRule: "a",
+  },
+
+  // With so many groups, each first supplies two entries.
+  I9: {
+    run: withIssues(async (app) => {
+      await app.new.prepare();
+      await app.new.insertMany([issue("b"), issue("c"), issue("d", { owner: "1" }), issue("e", { owner: "1" })]);
+      const owner = anyOf(["ann", "1", "2", "3", "4", "5", "6", "7"]);
+      return (await app.new.list("main", { owner }, { limit: 3 })).items.map(({ id }) => id);
+    }),
+    withRule: ["a", "b", "c"],
+    withoutRule: ["a", "b", "d"],
+  },
+
+  "I9-once": {
+    run: withIssues(async (app) => {
+      await app.new.prepare();
+      await app.new.update("a", { tags: ["x", "y"] });
+      return await app.new.count("tag", { tags: anyOf(["x", "y"]), open: true });
+    }),
+    withRule: 1,
+    withoutRule: 2,
+  },
+
+  "I9-skip": {
+    thresholds: { [constantId("shared/client/collections/lists/merge.ts", "MERGED_ENTRIES_MAX")]: 2 },
+    run: firstPage({ offset: 3 }),
+    withRule: ["d"],
+    withoutRule: ["c", "d"],
+  },
+
+  "I9-full": { run: firstPage({ filter: ({ id }) => id === "d", limit: 1 }), withRule: ["d"], withoutRule: [] },
+
+  "I9-offset": {
+    run: firstPage({ filter: ({ id }) => id !== "a", offset: 2 }),
+    withRule: ["d"],
+    withoutRule: ["c", "d"],
+  },
+
+  "I9-prefix": { run: firstPage({ startsWith: "c" }), withRule: ["c"], withoutRule: ["c", "d"] },
+
+  I10: {
+    run: withIssues(async ({ old }) => {
+      const throughInsert = stall("before commit", () => old.insert(issue("c", { title: "b" })));
+      return (await old.upsert("title", { title: "b", ...ANN }, { insert: issue("b"), update: {} }, throughInsert))[
+        "id"
+      ];
+    }),
+    withRule: "c",
+    withoutRule: "CONDITION_FAILED",
+  },
+
+  "I10-contradicted": {
+    run: withIssues(
+      async ({ old }) =>
+        (await old.upsert("title", { title: "c", ...ANN }, { insert: issue("b"), update: {} }))["title"],
+    ),
+    withRule: "BAD_REQUEST",
+    withoutRule: "b",
+  },
+
+  I11: {
+    run: withIssues(({ old }) => old.insertMany([issue("b"), issue("a"), issue("c")]).catch(reportOf)),
+    withRule: [1, [], []],
+    withoutRule: [0, [], []],
+  },
+
+  "I11-later": { run: overtakenLoad(issue("a"), issue("b")), withRule: [0, ["b"], []], withoutRule: [0, [], []] },
+
+  "I11-order": {
+    run: overtakenLoad(issue("b"), issue("c", { title: "b" })),
+    withRule: [1, [], []],
+    withoutRule: [0, ["c"], []],
+  },
+
+  "I11-unknown": {
+    run: withIssues(({ old }, cluster) => {
+      const deliverAgain = loseAnswers(cluster);
+      return old
+        .insertMany([issue("b")], { timeoutMs: 500 })
+        .catch(reportOf)
+        .finally(deliverAgain);
+    }),
+    withRule: [0, [], ["b"]],
+    withoutRule: [0, [], []],
+  },
+
+  I12: {
+    run: withIssues(async ({ old }, cluster) => {
+      const deliverAgain = loseAnswers(cluster);
+      const append = (): Promise<unknown> =>
+        old.update("a", ({ title }: Fields) => ({ title: `${String(title)}+` })).catch(outcomeOf);
+      await Promise.all([append().finally(deliverAgain), append(), append()]);
+      return (await old.get("a"))?.["title"];
+    }),
+    withRule: "a+++",
+    withoutRule: "a+++++",
+  },
+
+  "I12-expiry": {
+    run: withIssues(async ({ old }) => {
+      const overdue = { expiresAt: new Date(Date.now() - 60_000) };
+      const [, updated] = await Promise.all([old.update("a", {}, overdue), old.update("a", { open: false })]);
+      return updated?.["id"];
+    }),
+    withRule: undefined,
     withoutRule: "a",
   },
 };

@@ -8,6 +8,7 @@ export const COLLECTIONS: Table = {
       "store.definition.read(<<view>>)",
       "{ copy: 0, get: async (key) => ({ text: (await store.client.get(key, {})).text() }) }",
     ],
+    ["I1", "store.definition.assumeIn(view)", "undefined"],
     ["I1-undeclared", "seen.definition.indexes", "[...seen.own.values()]"],
     ["I2", "=> <<unique>> ||", "false"],
     ["I2-rival", "if (<<rival>> ||", "false"],
@@ -19,7 +20,15 @@ export const COLLECTIONS: Table = {
     ["I1-version", "version >= minVersion", "true"],
     ["I7-change", "commit.check(key, copies[copy]?.version ?? null)", "undefined"],
   ],
-  "shared/client/collections/views.ts": [["I2-turns", "this.#lastCall.then(run, run)", "run()"]],
+  "shared/client/collections/views.ts": [
+    ["I2-turns", "this.#lastCall.then(run, run)", "run()"],
+    [
+      "I2-assumed",
+      "Transaction.assume(this.#tx, key, entry)",
+      "if (!entry) return void (this.absent ??= new Set()).add(key);",
+    ],
+    ["I2-assumed", "const change = Transaction", "if (this.absent?.delete(key)) return undefined;"],
+  ],
   "shared/client/collections/store.ts": [["I4-owner", "entriesOf(at, asFields(json), [index]).has(key)", "true"]],
   "shared/client/collections/queries.ts": [
     ["I4", "range.prefixes.has(prefix)", "true"],
@@ -29,9 +38,15 @@ export const COLLECTIONS: Table = {
     ["I5-ready", "index = <<own.get(name)>>", "own.has(name) && { ...own.get(name), ready: true }"],
   ],
   "shared/client/collections/audit.ts": [
-    ["I3-build", "expiry: <<record.expiry>>", "{}"],
-    ["I6", "examine(<<view>>)", "new TransactionView(new Transaction(store.client, limitsOf(limits)), 0)"],
+    ["I3-repair", "expiry: <<record.expiry>>", "{}"],
+    ["I6-repair", "examine(<<view>>)", "new TransactionView(new Transaction(store.client, limitsOf(limits)), 0)"],
     ["I6-duplicate", "if (<<rival>>)", "false"],
+  ],
+  "shared/client/collections/upkeep/build-batches.ts": [
+    ["I3-build", "const expiry = <<record.expiresAt>>", "undefined"],
+    ["I6", "atomic.check(record.key, record.version)", "undefined"],
+    ["I6-definition", "atomic.check(definitionKey(store.root, store.takeCopy()), seen.version ?? null)", "undefined"],
+    ["I6-taken", "ifAbsent: <<unique>>", "false"],
   ],
   "shared/client/collections/upkeep.ts": [
     ["I7", "now.version === version", "true"],
@@ -40,5 +55,30 @@ export const COLLECTIONS: Table = {
     ["I8-version", "store.definition.checkIsNewest(now)", "undefined"],
     ["I8-successor", "declared?.ready === false", "false"],
     ["I8-reuse", "{ lastNumber } = <<definition>>", "{ lastNumber: definition.indexes.at(-1)?.number ?? 0 }"],
+  ],
+  "shared/client/collections/lists/merge.ts": [
+    ["I9", "this.#compare(position, last.sortKey) < 0", "false"],
+    ["I9-once", "sortKey !== sorted[place + 1]?.sortKey", "true"],
+    ["I9-skip", "isLast || <<count === wanted>>", "true"],
+  ],
+  "shared/client/collections/lists/pages.ts": [
+    ["I9-full", "if (<<page.next === undefined>>)", "filter || page.next === undefined"],
+    ["I9-offset", "Boolean(verdict) && ++matches > offset", "++matches > offset && Boolean(verdict)"],
+  ],
+  "shared/client/collections/lists/ranges.ts": [["I9-prefix", "endOfPrefix(startOf(continued))", "undefined"]],
+  "shared/client/collections/writes/upsert.ts": [
+    ["I10", "const found = await", "query.found ??= store.read({}, (plain) => queries.find(plain, query));"],
+    ["I10", "queries.find(view, { ...query, spelt: [values] })", "query.found"],
+    ["I10-contradicted", "const converted =", "return wanted;"],
+  ],
+  "shared/client/collections/writes/insert-many.ts": [
+    ["I11", "first?.stored ?? 0", "0"],
+    ["I11-later", "<<later>>.flatMap", "[]"],
+    ["I11-unknown", "<<unknown>>.flatMap", "[]"],
+    ["I11-order", "batch.claims.has(claim)", "false"],
+  ],
+  "shared/client/collections/writes/shared-commits.ts": [
+    ["I12", "of <<outcomes.keys()>>) outcomes.set", "(outcomes = new Map([[this]])).keys()"],
+    ["I12-expiry", "?? <<expiresAt>> ??", "undefined"],
   ],
 };

@@ -24,7 +24,7 @@ export interface Loaded {
 
 export async function runLoad(records: Records, program: Program, limits: Limits, random: Random): Promise<Loaded> {
   const given = (program.calls as readonly Write[]).map(({ id, fields }) => ({ id, ...fields }));
-  const source = chance(random, 0.6) ? given : slowly(given, pick(random, [1, 30, 300]));
+  const source = chance(random, 0.6) ? given : slowly(given, pick(random, [1, 30, 60]));
   const ended = await records.insertMany(source, limits).catch(asResult);
   const error = ended instanceof KvError ? ended : undefined;
   if (!error) assert.deepEqual(ended, { inserted: given.length });
