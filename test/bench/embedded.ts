@@ -133,11 +133,11 @@ async function jobs(stores: readonly Contestant[], plan: Plan): Promise<Row[]> {
 }
 
 /** A missed target fails nothing. */
-export function besideTargets(rows: readonly Row[], targets: typeof TARGETS): Single[] {
+export function besideTargets(rows: readonly Row[], targets: typeof TARGETS, prefix = "embedded: "): Single[] {
   return targets.flatMap(({ row, peer, atLeast }) => {
     const value = rows.find(({ workload }) => workload === row)?.ratios[peer]?.throughput;
     if (value === undefined) return [];
     const note = `${value >= atLeast ? "meets" : "BELOW"} the target of ${atLeast}`;
-    return [{ name: `embedded: ${row}, times ${peer}`, value, unit: "×", note }];
+    return [{ name: `${prefix}${row}, times ${peer}`, value, unit: "×", note }];
   });
 }

@@ -38,8 +38,8 @@
 //   --only embedded  `open` beside Redis, SQLite and PostgreSQL; its start, and its idle cost
 //   --only open      that start alone; also with --against
 //   --only everyday  scans, counts, commits and transactions of `open`, beside SQLite
-//   --only collections  a collection of `open` beside a table of SQLite, and the time of a page
-//                    and an insert with each number of records in --keys
+//   --only collections  a collection beside Drizzle on SQLite and beside MongoDB, and the time of
+//                    a page and an insert with each number of records in --keys
 //   --only shared    `open` with `shared`: a second process, the holder, and a takeover
 //   --only in-memory  a further `open(":memory:")` with its `close`
 //   --only idle      CPU time of an idle `./runtime up`; also with --against

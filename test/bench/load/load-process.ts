@@ -81,6 +81,10 @@ export interface CollectionOrder extends EverydayOrder {
   /** How many the store is filled with. */
   readonly records: number;
   readonly inFlight: number;
+  /** Further callers, which insert meanwhile and are not measured. */
+  readonly writers?: number;
+  /** Of another collection than the usual one. */
+  readonly name?: string;
 }
 
 export type FromLoad =

@@ -1,8 +1,9 @@
 // The tables of docs/performance.md, in Markdown. This file says which figure of a report belongs
 // in which cell.
-import { OURS, type Report, type StoreFigures } from "./figures.ts";
+import { GUEST_ROWS, PREFIXES, ROWS, SINGLES } from "../collections/rows.ts";
+import { OURS, type Report, type Row, type StoreFigures } from "./figures.ts";
 
-type Cell = (figures: StoreFigures) => string;
+type Cell = (figures: StoreFigures, row: Row) => string;
 
 interface Table {
   readonly title: string;
@@ -23,6 +24,14 @@ function cpuOf(role: string): Cell {
   return ({ cpuMicros }) => rounded(cpuMicros[role] ?? 0, 2);
 }
 
+function besidePeer(heading: string, peer: string): Table["columns"] {
+  return [
+    [heading, peer],
+    ["ratio", peer, (_, { ratios }) => rounded(ratios[peer]?.throughput ?? 0, 2)],
+  ];
+}
+
+const COLLECTION_LINES = Object.values(ROWS).map(({ label }) => label);
 const HOLDFAST = ["Holdfast", OURS] as const;
 const OPEN = ["`open`", OURS] as const;
 const ETCD = ["etcd", "etcd"] as const;
@@ -92,18 +101,21 @@ const TABLES: readonly Table[] = [
   },
   {
     title: "in a collection, per second",
-    prefix: "collections: ",
-    columns: [OPEN, TUNED_SQLITE, ["`open`, plain commits", "plain commits"]],
-    lines: [
-      "get",
-      "find by a unique value",
-      "page of 20",
-      "count of a group",
-      "update of an indexed field",
-      "insert",
-      "insert, 64 in flight",
-      "records indexed by a build",
-    ],
+    prefix: PREFIXES.open,
+    columns: [OPEN, ...besidePeer("Drizzle", "drizzle"), ["Drizzle, batched", "batched"]],
+    lines: COLLECTION_LINES.filter((label) => label !== ROWS.busyFind.label),
+  },
+  {
+    title: "in a shared store, per second",
+    prefix: PREFIXES.guest,
+    columns: [["a guest", OURS], ...besidePeer("Drizzle", "drizzle")],
+    lines: GUEST_ROWS.map((row) => ROWS[row].label),
+  },
+  {
+    title: "on three nodes, per second",
+    prefix: PREFIXES.cluster,
+    columns: [HOLDFAST, ...besidePeer("MongoDB", "mongodb"), ["MongoDB, batched", "batched"]],
+    lines: COLLECTION_LINES,
   },
   {
     title: "commands per second",
@@ -171,19 +183,44 @@ const TABLES: readonly Table[] = [
 
 /** Only the tables for which the report has a figure in every line and every column. */
 export function pageTablesOf(report: Report): string[] {
-  return TABLES.flatMap((table) => markdownOf(table, report) ?? []);
+  const tables = [...TABLES.map((table) => markdownOf(table, report)), collectionCostsOf(report)];
+  return tables.filter((table) => table !== undefined);
+}
+
+function collectionCostsOf({ singles }: Report): string | undefined {
+  const { open, cluster } = PREFIXES;
+  const { bytes, feed, roundTrips } = SINGLES;
+  const cell = (name: string, digits = 2): string => {
+    const single = singles.find((each) => each.name === name);
+    return single ? rounded(single.value, digits) : "";
+  };
+  const space = (prefix: string, peer: string): string[] =>
+    [OURS, peer].map((store) => cell(`${prefix}${bytes}, ${store}`, 3));
+  return filledTable(
+    ["cost", "`open`", "SQLite", "a cluster", "MongoDB"],
+    [
+      [bytes, ...space(open, "drizzle"), ...space(cluster, "mongodb")],
+      [feed, cell(open + feed), "", cell(cluster + feed), ""],
+      [roundTrips, "", "", cell(cluster + roundTrips), ""],
+    ],
+  );
 }
 
 function markdownOf({ title, prefix = "", columns, lines }: Table, { rows }: Report): string | undefined {
   const body: string[][] = [];
   for (const line of lines) {
     const [label, workload, ofLine = rate] = typeof line === "string" ? ([line, line] as const) : line;
-    const stores = rows.find((row) => row.workload === prefix + workload)?.stores;
-    if (!stores) return undefined;
-    body.push([label, ...columns.map(([, store, cell = ofLine]) => (stores[store] ? cell(stores[store]) : ""))]);
+    const row = rows.find((each) => each.workload === prefix + workload);
+    if (!row) return undefined;
+    const { stores } = row;
+    body.push([label, ...columns.map(([, store, cell = ofLine]) => (stores[store] ? cell(stores[store], row) : ""))]);
   }
-  const head = [title, ...columns.map(([heading]) => heading)];
+  return filledTable([title, ...columns.map(([heading]) => heading)], body);
+}
+
+/** @returns undefined if a column is empty */
+function filledTable(head: readonly string[], body: readonly (readonly string[])[]): string | undefined {
   if (head.some((_, column) => body.every((cells) => cells[column] === ""))) return undefined;
   const text = (cells: readonly string[]): string => `| ${cells.join(" | ")} |`.replaceAll("  ", " ");
-  return [text(head), `|---|${"--:|".repeat(columns.length)}`, ...body.map(text)].join("\n");
+  return [text(head), `|---|${"--:|".repeat(head.length - 1)}`, ...body.map(text)].join("\n");
 }

@@ -9,10 +9,11 @@ import { openSqlite } from "./sqlite-driver.ts";
 import type { Workload } from "../load/workload.ts";
 
 export interface Target {
-  readonly store: "holdfast" | "rest" | "redis" | "etcd" | "postgres" | "embedded" | "sqlite";
+  readonly store: "holdfast" | "rest" | "redis" | "etcd" | "postgres" | "mongodb" | "embedded" | "sqlite";
   /**
-   * `host:port` of coordinators, with commas, of the Redis primary or of PostgreSQL; the URL of an
-   * etcd member or of the REST API; the directory of an embedded store; the file of SQLite.
+   * `host:port` of coordinators or of MongoDB's members, with commas, of the Redis primary or of
+   * PostgreSQL; the URL of an etcd member or of the REST API; the directory of an embedded store;
+   * the file of SQLite.
    */
   readonly address: string;
   /** Folder of another build of Holdfast. Its client library is measured instead of this one. */

@@ -5,6 +5,7 @@ import type { Counters } from "./counters.ts";
 import { startEtcd } from "./etcd-store.ts";
 import { type HoldfastStore, startHoldfast } from "./holdfast-store.ts";
 import { LoadProcess } from "../load/load-process.ts";
+import { startMongo } from "./mongodb-store.ts";
 import { startPostgres } from "./postgres-store.ts";
 import { startRedis } from "./redis-store.ts";
 import { PeerProcesses, type Store } from "./store.ts";
@@ -38,6 +39,13 @@ export class Systems {
   async postgres(note: (text: string) => void): Promise<Store | undefined> {
     const store = await startPostgres();
     if (store === undefined) note("PostgreSQL is not installed (apt-get install postgresql): its column stays empty");
+    return store && this.#kept(store);
+  }
+
+  /** Prints a note and returns undefined if MongoDB is not installed. */
+  async mongodb(note: (text: string) => void): Promise<Store | undefined> {
+    const store = await startMongo();
+    if (store === undefined) note("mongod is not on the PATH (conda-forge has it as mongodb): its column stays empty");
     return store && this.#kept(store);
   }
 
