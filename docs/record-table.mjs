@@ -17,8 +17,7 @@ const PORT = 8001;
 const THEMES = /** @type {const} */ (["light", "dark"]);
 const SIZE = { width: 1420, height: 698 };
 const USERS = 1_284;
-const FIRST_NAMES = ["Ann", "Bruno", "Chloe", "Dev", "Elif", "Femi", "Greta", "Hugo", "Ines", "Jun", "Kofi"];
-const LAST_NAMES = ["Berg", "Costa", "Ito", "Khan", "Meyer", "Novak", "Okafor"];
+const CITIES = ["Oslo", "Lisbon", "Osaka", "Accra", "Vienna", "Lima", "Toronto"];
 const ROLES = [["editor"], ["admin", "billing"], ["viewer"], ["editor", "billing"], ["viewer"]];
 const schema = { "~standard": { version: 1, vendor: "none", validate: (value) => ({ value }) } };
 
@@ -41,11 +40,10 @@ try {
 /** @param {number} number */
 function userOf(number) {
   const hash = createHash("sha256").update(String(number)).digest();
-  const first = FIRST_NAMES[number % FIRST_NAMES.length];
   return {
     id: hash.toString("hex", 0, 4),
-    name: `${first} ${LAST_NAMES[number % LAST_NAMES.length]}`,
-    email: `${first.toLowerCase()}${Math.floor((USERS - number) / FIRST_NAMES.length) || ""}@example.org`,
+    email: `user${number}@example.org`,
+    city: CITIES[number % CITIES.length],
     verified: hash[4] > 70,
     plan: "team",
     seats: 2 + (hash[5] % 40),
