@@ -13,6 +13,7 @@ export const GROUPS: Readonly<Record<string, readonly string[]>> = {
     "clients/bullmq-kills.",
     "cluster/disk/any-file.",
     "cluster/disk/commands.",
+    "cluster/embedded/bulk-load.",
     "cluster/embedded/daily-check.",
     "cluster/embedded/ending-thread.",
     "cluster/embedded/many-stores.",
@@ -25,6 +26,9 @@ export const GROUPS: Readonly<Record<string, readonly string[]>> = {
   ],
   tools: [
     "bench/",
+    "clients/better-auth/deletes.",
+    "clients/better-auth/queries.",
+    "clients/better-auth/suites.",
     "clients/event-source.",
     "clients/fake-timers/",
     "clients/redis-suite.",
@@ -40,6 +44,7 @@ export const GROUPS: Readonly<Record<string, readonly string[]>> = {
     "systems/",
   ],
   clusters: [
+    "clients/better-auth/failover.",
     "cluster/counts.",
     "cluster/disk/healing.",
     "cluster/disk/stale-copy.",
