@@ -44,6 +44,8 @@ export interface Recovered {
   readonly bytes: number;
   readonly records: number;
   readonly tailCut: boolean;
+  /** `tailCut` lasts until a checkpoint. This is only true while no batch follows the cut. */
+  readonly endsWithCut: boolean;
   readonly gaps: readonly LogGap[];
 }
 
@@ -106,6 +108,7 @@ export async function readLog(options: RecoveryOptions): Promise<ReadLog> {
     bytes: replay.bytes,
     records: replay.records,
     tailCut: replay.damaged,
+    endsWithCut: replay.skipped.length > 0,
     gaps: replay.gaps,
     tornBytes: replay.skipped.map(({ bytes }) => bytes),
     needless,

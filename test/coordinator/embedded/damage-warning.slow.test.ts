@@ -31,3 +31,19 @@ test("a store warns of damage that it repairs, and of damage that it opens with"
     ]);
   }
 });
+
+test("a store warns once that it has cut off the end of its log", async () => {
+  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  const kv = await opened();
+  await kv.put("a", "last value");
+  await kv.close();
+  fs.rmSync(path.join(data, "up", "position")); // a crash would not have recorded the write
+  const node = path.join(data, "up", "A");
+  for (const name of fs.readdirSync(node).filter((one) => one.startsWith("log-"))) {
+    const text = fs.readFileSync(path.join(node, name), "latin1");
+    fs.writeFileSync(path.join(node, name), text.replace("last value", "lost value"), "latin1");
+  }
+  await (await opened()).close();
+  expect(await textOf(await opened(), "a")).toBeUndefined();
+  expect(warn.mock.calls).toEqual([[expect.stringContaining("ended with a broken write")]]);
+});
