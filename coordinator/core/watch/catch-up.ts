@@ -65,7 +65,7 @@ export class CatchUp {
    */
   readonly #since: Version | undefined;
   readonly #sinceOf = new Map<string, Version>();
-  /** Whether it is throttled in favour of client traffic. */
+  /** Whether it is throttled in favour of client traffic. A one-off backup has a user waiting. */
   readonly #inBackground: boolean;
   /** What this round still has to list, and what the next one has. */
   #ranges: Range[];
@@ -92,7 +92,7 @@ export class CatchUp {
     this.#prefix = watchers.map(({ prefix }) => prefix).reduce(commonStart);
     this.#ranges = ranges.map((range) => within(range, this.#prefix));
     this.#since = this.#sinceOf.size === 0 ? undefined : [...this.#sinceOf.values()].reduce(lowest);
-    this.#inBackground = !this.#since && watchers.every(({ outlet }) => outlet.kind === "follower");
+    this.#inBackground = !this.#since && watchers.every(({ outlet }) => outlet.kind === "follower" && !outlet.isOneOff);
   }
 
   remove(watcher: Watcher): void {
