@@ -162,7 +162,7 @@ export class Healing {
     if (keeper)
       return `Node ${keeper.id} keeps a stale copy of the damaged slots. If only keys fail their checksum, put new values. Otherwise see "Stale copies" in docs/failures.md`;
     if (held.some(({ members }) => members.length === 1))
-      return "Some keys have no other copy. If only keys fail their checksum, put new values. Otherwise take a backup if it still serves, then stop it, and run compact --salvage on its directory";
+      return "Some keys have no other copy. If only keys fail their checksum, replace each with a put or with `holdfast restore <folder> --at now --if-absent --prefix <key>`. Otherwise try a backup into a new folder, then stop it, and run compact --salvage on its directory";
     if ((reported.get(peer) ?? peer.damage)?.hasRoom === false)
       return "It heals once its disk has room for a second copy";
     const isNeeded = (id: NodeId): boolean => slots.some(({ members }) => members.includes(id));

@@ -34,7 +34,8 @@ function damagedPage(error: unknown): Page {
   if (!isDamaged(error)) throw error;
   const { key, cursor } = error.details;
   if (typeof key === "string" && typeof cursor === "string") return { keys: [key], cursor, isDamaged: true };
-  const next = "run `./runtime verify` and follow its advice, or restore into a new store with --into <directory>";
+  const next =
+    "run `./runtime verify` and follow its advice, or make a new store with `./runtime restore <folder> --into <directory>`";
   throw new KvError("DAMAGED", `the keys cannot be listed, because the disk has damaged them; ${next}`, error.details);
 }
 
