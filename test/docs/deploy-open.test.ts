@@ -10,7 +10,7 @@ import path from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { connect } from "../../shared/client/client.ts";
 import { copyPackages, run } from "../clients/tools/project.ts";
-import { upOnOwnPorts, useProjects } from "../cluster/up/commands.ts";
+import { useProjects } from "../cluster/up/commands.ts";
 import { textOf } from "../coordinator/embedded/folders.ts";
 import { type Execution, Image, NODE_USER } from "../deploy/dockerfile.ts";
 import { LONG } from "../support/long.ts";
@@ -112,7 +112,7 @@ async function stop(execution: Execution, signal: NodeJS.Signals): Promise<void>
 }
 
 test.skipIf(!isRoot)("a shop is deployed as the page says (skipped without root)", async () => {
-  const [enter, follow, up, restore, down] = commandsOf(PAGE, 5);
+  const [enter, backup, restore] = commandsOf(PAGE, 3);
   const image = await build(await install());
   const data = image.moved("/var/lib/shop/data");
 
@@ -128,12 +128,10 @@ test.skipIf(!isRoot)("a shop is deployed as the page says (skipped without root)
   expect(await nextEvent(port, 1)).toBe("data: sent");
   if (!LONG) return;
 
-  const follower = image.run(`${enter}\nexec ${follow}`);
-  await expect.poll(() => fs.readdirSync(image.moved("/mnt/backups")).join("\n")).toMatch(/-whole\.ndjson$/m);
-  await Promise.all([stop(follower, "SIGTERM"), stop(next, "SIGINT")]);
+  await image.run(`${enter}\n${backup}`);
+  await stop(next, "SIGINT");
 
   fs.renameSync(data, `${data}-lost`);
-  const ports = (await upOnOwnPorts("--no-http")).slice(1).join(" ");
-  await image.run([enter, `${up} ${ports}`, restore, down].join("\n"));
+  await image.run(restore);
   expect(await nextEvent(await portOf(image.run()), 1)).toBe("data: sent");
 });

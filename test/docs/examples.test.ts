@@ -88,14 +88,14 @@ test.for(chapters())("the $chapter examples work, and print what they say", asyn
 });
 
 test.skipIf(!has("jq"))("the backup commands verify a backup, go back in time and undo a delete", async () => {
-  const [follow, status, verify, dryRun, restore, undo] = terminal.commandsOf("docs/backup.md", 6);
+  const [backup, into = "", follow, status, verify, dryRun, restore, undo] = terminal.commandsOf("docs/backup.md", 8);
   await using kv = await connectToCluster();
   for (const key of ["order:17", "order:18"]) await kv.put(key, "paid");
+  expect(await terminal.shell(backup)).toContain("Wrote a full backup");
+  expect(await terminal.shell(into.replace("./data", "./restored"))).toContain("It is a new store");
   {
     await using _follower = terminal.start(follow);
-    const files = (): string => fs.readdirSync(path.join(folder, "backups")).join("\n");
-    await expect.poll(files).toMatch(/-whole\.ndjson$/m);
-    expect(await terminal.shell(status)).toContain("Follower");
+    await expect.poll(() => terminal.shell(status)).toContain("Follower");
     expect(await terminal.shell(verify)).toContain("true");
   }
   const before = `--at ${new Date().toISOString()}`;
