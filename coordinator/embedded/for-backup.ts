@@ -33,7 +33,7 @@ export async function openForBackup(store: string): Promise<OpenStore> {
     const kv = await openWith(attach, path.dirname(directory), { shared: true, timeoutMs: DEADLINE_MS_MAX });
     const finder = CLIENT_INTERNALS.get(kv)?.finder;
     assert(finder !== undefined, "each client has a finder");
-    return { finder, close: () => kv.close().finally(removeFile) };
+    return { finder, close: () => kv.close().then(removeFile) };
   } catch (error) {
     await removeFile();
     throw error;

@@ -1,6 +1,7 @@
 // The messages that one watcher receives (W1 to W8).
 import { expect, test } from "vitest";
 import { slotOf } from "../../shared/model/hash.ts";
+import { ONE_OFF_FOLLOWER } from "../../shared/protocol/client-messages.ts";
 import { simulateSlots } from "./mutants/switches.ts";
 import type { Connection, Message } from "./world/network.ts";
 import { Process } from "./world/process.ts";
@@ -319,4 +320,30 @@ test("an older follower that hangs falls behind, although its connection still t
   follower.ping();
   world.runFor(100);
   expect(behindMs()).toBe(0);
+});
+
+test("a one-off backup gives up on slots that stay unavailable, and a follower waits for them", () => {
+  const world = cluster();
+  world.ask({ op: "setreplica", rf: 1 });
+  world.crashNode(NODE);
+  const backup = new Listener(world, { follower: ONE_OFF_FOLLOWER });
+  const follower = new Listener(world, { follower: "continuous" }, "follower");
+  world.runFor(50_000);
+  expect(backup.lines.at(-1)).toMatchObject({ status: "ok" });
+  world.runFor(20_000);
+  expect(backup.lines.at(-1)).toMatchObject({ code: "NO_QUORUM", final: true });
+  world.startNode(NODE);
+  world.runUntil(() => follower.cursor !== undefined);
+  expect(world.ask({ op: "status" })["followers"]).toMatchObject([{ name: "continuous" }]);
+});
+
+test.each(["5001", "5002", "5003"])("a one-off backup reads around the damaged replica at %s", (port) => {
+  const world = cluster();
+  put(world, "a", "1");
+  world.runFor(100);
+  const slot = slotOf("a", world.leader?.core?.state?.seed ?? 0);
+  world.nodes.get(`127.0.0.1:${port}`)?.disk.damage.add(slot, ["a"], { newest: [1, 1_000], isPage: true });
+  const backup = new Listener(world, { follower: ONE_OFF_FOLLOWER });
+  world.runUntil(() => backup.cursor !== undefined);
+  expect(backup.received).toContain("a=1");
 });

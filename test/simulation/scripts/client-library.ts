@@ -14,6 +14,7 @@ export const CLIENT = "client";
 export async function withClient(
   { world }: Pick<ScriptedCluster, "world">,
   use: (kv: KvClient) => Promise<unknown>,
+  limitMs?: number,
 ): Promise<unknown> {
   const restore = installVirtualTime(world.timers, world.stream("Math.random"));
   const connectAndUse = async (): Promise<unknown> => {
@@ -24,7 +25,7 @@ export async function withClient(
   try {
     let isOver = false;
     const result = connectAndUse().finally(() => (isOver = true));
-    await Promise.all([result, world.runAsyncUntil(() => isOver)]);
+    await Promise.all([result, world.runAsyncUntil(() => isOver, limitMs)]);
     return await result;
   } finally {
     await nextIteration();

@@ -90,6 +90,8 @@ async function useBackup({ access }: Cluster): Promise<void> {
     await eventually(() => readdirSync("backup").some((name) => name.includes("-changes")));
     return await follower.stop();
   });
+  await ask("runtime backup", async () => (await run("runtime", `backup nightly --keep 30d ${access}`)).status);
+  await askRun("runtime", "restore nightly --into restored");
   const lines = [
     "del apple",
     "restore backup --at now --dry-run --prefix apple",
