@@ -202,7 +202,7 @@ export const noSwitchesForTests: Rule = (files) =>
   matchingLines(
     files.filter((file) => isScript(file) && OURS.includes(topOf(file.path))),
     /[dD]isabledRules|\bisOff\(|\bexport let\b|\bsimulate[A-Z]\w*|\bVITEST\w*|\b[pP]lant(?:ed| a)? bugs?\b/,
-    "is a switch for tests. Add a row to test/simulation/mutants/table.ts instead",
+    "is a switch for tests. Add a row to test/simulation/mutants/rows/ instead",
   );
 
 /** Programs with a command line draw their own seeds, and the benchmark has its own timeouts. */

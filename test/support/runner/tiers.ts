@@ -62,6 +62,7 @@ export const GROUPS: Readonly<Record<string, readonly string[]>> = {
     "simulation/mutation.",
   ],
   releases: [
+    "cluster/releases/collections.",
     "cluster/releases/forwarding.",
     "cluster/releases/large-transactions.",
     "cluster/releases/malformed-address.",
