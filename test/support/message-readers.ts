@@ -47,6 +47,7 @@ const ALLOWED: Readonly<Record<string, Readonly<Record<string, number>>>> = {
     "shared/protocol/applications/hidden-prefix.ts": 1,
   },
   "it says of what the claim is true that nothing was changed": {
+    "shared/client/collections/writes/insert-many.ts": 1,
     "shared/client/transaction.ts": 1,
   },
   "it is layout: line breaks, punctuation, and saying a thing once": {

@@ -100,7 +100,8 @@ export function fieldsOf(what: string, given: unknown, names?: readonly string[]
     );
   const unknown = names && Object.keys(fields).find((name) => !names.includes(name));
   if (unknown === undefined) return fields;
-  throw badRequest(`${what} cannot have ${quotedKey(unknown)}, only { ${names?.join(", ")} }`);
+  const allowed = names?.length ? `only { ${names.join(", ")} }` : "so pass {} and then the options";
+  throw badRequest(`${what} cannot have ${quotedKey(unknown)}, ${allowed}`);
 }
 
 /** A record or a patch, of which only the own fields are read. It must have its data there. */
@@ -137,7 +138,8 @@ export function scalarOf(what: string, given: unknown): unknown {
     isObject(given) && "toJSON" in given && typeof given.toJSON === "function" ? given.toJSON() : given;
   if (typeof value === "string" || typeof value === "boolean" || Number.isFinite(value)) return value;
   if (isAnyOf(given)) throw badRequest(`${what} must be one value: anyOf is for the by fields of a sorted index`);
-  throw badRequest(`${what} must be one value: text, a finite number, a boolean or a valid Date`);
+  const advice = isObject(value) ? ". To list several groups, pass anyOf([…])" : "";
+  throw badRequest(`${what} must be one value: text, a finite number, a boolean or a valid Date${advice}`);
 }
 
 /**
@@ -157,7 +159,7 @@ export function whereOf({ name, by, unique }: DeclaredIndex, where: unknown): Fi
   for (const field of names) if (!varied.includes(field)) fixed[field] = scalarOf(field, given[field]);
   let groups: Fields[] = [fixed];
   for (const field of varied) {
-    const choices = (given[field] as AnyOf<unknown>).values.map((choice) => scalarOf(field, choice));
+    const choices = (given[field] as AnyOf<unknown>).values.map((choice) => scalarOf(`each ${field} in anyOf`, choice));
     if (groups.length * choices.length > LIST_GROUPS_MAX)
       throw new KvError("TOO_LARGE", `anyOf selects at most ${LIST_GROUPS_MAX} groups in all: use a filter for more`);
     groups = groups.flatMap((group) => choices.map((choice) => ({ ...group, [field]: choice })));
@@ -168,6 +170,10 @@ export function whereOf({ name, by, unique }: DeclaredIndex, where: unknown): Fi
 export function declaredIndex(indexes: readonly DeclaredIndex[], name: string, unique: boolean): DeclaredIndex {
   const declared = indexes.find((index) => index.name === name && index.unique === unique);
   if (declared) return declared;
+  if (unique && name === "id")
+    throw badRequest(
+      "the id is no index: use get and put, or in a transaction update, and insert if that returns null",
+    );
   const names = indexes.filter((index) => index.unique === unique).map((index) => index.name);
   const known = `${unique ? "unique" : "indexes"}: { ${names.join(", ")} }`;
   throw badRequest(`${quotedKey(String(name as unknown))} is not declared in ${known}: use one of those, or add it`);

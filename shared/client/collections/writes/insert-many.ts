@@ -197,7 +197,7 @@ class Load {
     const unknownIds = unknown.flatMap((batch) => idsIn(batch, batch.stored, batch.sent));
     const others = storedIds.length + unknownIds.length > 0 ? " (see details.storedIds and unknownIds for more)" : "";
     const state = `insertMany stopped, and has stored the first ${inserted} of its records${others}`;
-    const text = `${state}. The step that stopped it: ${error.message}`;
+    const text = `${state}: ${error.message.replace(/; nothing was (?:changed|sent)$/, "")}`;
     return new KvError(error.code, text, { ...error.details, inserted, storedIds, unknownIds });
   }
 }

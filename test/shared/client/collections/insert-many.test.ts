@@ -127,3 +127,8 @@ test("it refuses what is no iterable of records, a tx, and an unprepared collect
   await expect(users.insertMany([], { tx: {} } as object)).rejects.toThrow('cannot have "tx"');
   await expect(users.insertMany([{}])).rejects.toMatchObject({ code: "NOT_READY", details: { inserted: 0 } });
 });
+
+test("its error does not say that nothing was changed", async () => {
+  const users = await prepared({});
+  await expect(users.insertMany([{ id: "a" }, { id: "a" }])).rejects.toThrow(/first 1 of .* which is unique$/);
+});

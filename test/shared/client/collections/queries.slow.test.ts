@@ -178,3 +178,10 @@ test("wrong uses are refused, and no parsed request is an anyOf", async () => {
   expect(await Promise.allSettled(calls)).toMatchObject(calls.map(() => ({ reason: { code: "BAD_REQUEST" } })));
   expect(() => anyOf("ab" as never)).toThrow("an array or a Set");
 });
+
+test("a call as for Prisma is refused with the call that works", async () => {
+  const users = await prepared({ indexes: { all: { sort: ["city"] }, city: { by: ["city"] } } });
+  await expect(users.upsert("id", { id: "a" }, { insert: { id: "a" }, update: {} })).rejects.toThrow("use get and put");
+  await expect(users.list("city", { city: { in: ["Oslo"] } })).rejects.toThrow("pass anyOf");
+  await expect(users.list("all", { startsWith: "O" })).rejects.toThrow("pass {} and then the options");
+});
