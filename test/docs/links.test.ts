@@ -22,6 +22,11 @@ test("the index links to every page of the manual", () => {
   expect(linked).toEqual(expect.arrayContaining(others));
 });
 
+test("the README stays within 130 lines, and leaves the rest to its links", () => {
+  const readme = readPages(ROOT).find((page) => page.path === "README.md");
+  expect(readme?.text.trimEnd().split("\n").length).toBeLessThanOrEqual(130);
+});
+
 test("a missing file, heading or picture is found", () => {
   const text = `# One \`two\`, three!
 [good](#one-two-three) [good](../README.md) [good](https://example.org/nowhere)

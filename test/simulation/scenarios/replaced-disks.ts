@@ -51,7 +51,7 @@ export class ReplacedDisks {
 
   /**
    * A node starts on a copy of any age, of its present disk or of an earlier one: in its place, or
-   * at a free address. It gets `--restored` wherever docs/edge-cases.md says that the cluster may
+   * at a free address. It gets `--restored` wherever docs/failures.md says that the cluster may
    * not notice the copy.
    * @param crash Kills the original for a while.
    */
