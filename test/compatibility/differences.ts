@@ -13,6 +13,12 @@ export const INTENDED: readonly Intended[] = [
     answers: ["transaction that commits itself"],
   },
   { reason: "tx.get does not refuse a key that was put", answers: ["transaction that reads its own write"] },
+  { reason: "up --detach --json prints JSON", answers: ["runtime up"] },
+  { reason: "records has imported this key, and the release lacks it", answers: ["shell del people::record:2"] },
+  {
+    reason: "count needs no index, and list has the option startsWith",
+    answers: ["collection.count without an index", "collection.list with startsWith = undefined"],
+  },
   { reason: "update has the option ignoreUndefined", answers: ["collection.update with ignoreUndefined"] },
   {
     reason: "a patch is applied or refused, and never ignored",

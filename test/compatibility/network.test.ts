@@ -44,6 +44,7 @@ describe("a program on a network", () => {
   // Like every write after a silence, an insert also waits for a ping (C8).
   test.for([
     ["insert", 3],
+    ["insert after prepare", 1],
     ["insert after a pause", 4],
     ["list", 3],
     ["list after a pause", 3],
