@@ -35,7 +35,7 @@ const CHAPTERS = {
     "tracing",
     "testing",
   ),
-  adapters: inDocs("schemas", "collections", "recipes", "adapters"),
+  adapters: inDocs("schemas", "collections", "queries", "migrations", "recipes", "adapters"),
   http: inDocs("http"),
   applications: inDocs("applications"),
   operations: inDocs(
