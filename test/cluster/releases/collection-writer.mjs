@@ -75,5 +75,6 @@ const COMMANDS = {
   },
 };
 
-process.on("message", async (command) => process.send((await COMMANDS[command]()) ?? null));
+const answer = async (command) => process.send((await COMMANDS[command]()) ?? null);
+process.on("message", (command) => void answer(command));
 process.on("disconnect", () => process.exit());

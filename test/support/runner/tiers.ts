@@ -11,6 +11,7 @@ export const GROUPS: Readonly<Record<string, readonly string[]>> = {
     "ageing/",
     "clients/bullmq-differential.",
     "clients/bullmq-kills.",
+    "cluster/backup/advice.",
     "cluster/disk/any-file.",
     "cluster/disk/commands.",
     "cluster/embedded/bulk-load.",
