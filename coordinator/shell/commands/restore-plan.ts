@@ -51,8 +51,11 @@ export async function planRestore(context: ShellContext, state: Snapshot, scope:
   let compared = 0;
   let inBoth = 0;
   let isCopy = false;
+  let isOneKey = false;
   for await (const page of pagesPastDamage(context, prefix, !ifAbsent)) {
     throwIfCancelled(context);
+    // The advice for a damaged key names it as the prefix. Deleted longer keys must not come back.
+    isOneKey ||= ifAbsent && page.isDamaged === true && page.keys[0] === prefix;
     for (const entry of page.entries ?? page.keys.map((key) => ({ key, value: "" }))) {
       isCopy ||= entry.key === FOLLOW_KEY;
       if (state.has(entry.key)) {
@@ -64,10 +67,11 @@ export async function planRestore(context: ShellContext, state: Snapshot, scope:
     compared += page.keys.length;
     context.progress(`restore: compared ${countOf(compared, "key")}`);
   }
+  const isInScope = ({ key }: SavedEntry): boolean => (isOneKey ? key === prefix : key.startsWith(prefix));
   const needsWrite = (entry: SavedEntry): boolean => present.get(identityOf(entry)) === 0;
   let unchanged = 0;
   for await (const entry of state.entries()) {
-    if (!entry.key.startsWith(prefix)) continue;
+    if (!isInScope(entry)) continue;
     // A cluster that was promoted does not get its checkpoint back, or the old follower could resume
     // and overwrite what has been written here since.
     if (!isCopy && isCheckpoint(entry) && !(await isOtherCluster(context, state))) present.set(identityOf(entry), 1);
@@ -85,7 +89,7 @@ export async function planRestore(context: ShellContext, state: Snapshot, scope:
     unchanged,
     entriesToWrite: async function* () {
       if (writes.count === 0) return;
-      for await (const entry of state.entries()) if (entry.key.startsWith(prefix) && needsWrite(entry)) yield entry;
+      for await (const entry of state.entries()) if (isInScope(entry) && needsWrite(entry)) yield entry;
     },
   };
 }

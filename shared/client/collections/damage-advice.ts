@@ -6,6 +6,10 @@ import type { ClientInternals } from "../connection/client-internals.ts";
 import type { Declaration } from "./declaration.ts";
 import { parseKey, rootOf, tenantOf } from "./format.ts";
 
+/** Other keys keep their part of the transactions that a damaged record has lost. */
+export const HALF_TRANSACTION =
+  "That can leave half of a transaction. For the consistent state of the backup instead, run";
+
 interface Place {
   readonly declaration: Declaration;
   readonly internals: ClientInternals;
@@ -27,5 +31,6 @@ export function withDamageAdvice({ declaration: { name }, internals: { prefix } 
     return new KvError(error.code, `an index entry ${damaged}: run ${records("repair")}`, error.details);
   const restore = `\`holdfast restore <backup folder> --at now --if-absent --prefix ${shellWord(prefix + at.key)}\``;
   const advice = `Restore it with ${restore}, or remove it with ${records("delete", at.id)}. Then run ${records("repair")}`;
-  return new KvError(error.code, `the record ${quotedKey(at.id)} ${damaged}. ${advice}`, error.details);
+  const whole = `${HALF_TRANSACTION} \`holdfast restore <backup folder> --into <directory>\``;
+  return new KvError(error.code, `the record ${quotedKey(at.id)} ${damaged}. ${advice}. ${whole}`, error.details);
 }

@@ -135,5 +135,5 @@ export function remedyOf(found: readonly Damage[], command: string): string {
   if (found.some(freezes)) return `To keep what is intact: ${command}`;
   if (!found.some(costsKeys)) return "The next checkpoint repairs it";
   const restore = "`holdfast restore <folder> --at now --if-absent --prefix <key>`";
-  return `Start it, and replace each damaged key with a put or with ${restore}. Or drop them: ${command}`;
+  return `Start it, and replace each damaged key with a put or with ${restore}, which can leave half of a transaction. Or drop them: ${command}`;
 }

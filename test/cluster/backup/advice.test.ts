@@ -96,10 +96,27 @@ test("the error of a collection restores a record, or deletes one", async () => 
   await damageTable(flipBitIn, "ann", "anna");
   await withBank(async ({ accounts }) => {
     const [ann, anna] = [await messageOf(accounts.get("ann")), await messageOf(accounts.get("anna"))];
-    expect(await type(commandsIn(ann, "restore"))).toContain("accounts::record:anna stays damaged");
+    expect(await type(commandsIn(ann, "--if-absent"))).toContain("accounts::record:anna stays damaged");
     await type([...commandsIn(anna, "delete"), ...commandsIn(ann, "repair")]);
   });
   expect(await audit()).toEqual(["ann"]);
+});
+
+test("the advice brings back no deleted record, and offers a state without half a payment", async () => {
+  await holdfast("backup backups");
+  await withBank(async ({ accounts }) => {
+    await accounts.delete("anna");
+    await accounts.update("ann", { balance: 31 });
+    await accounts.update("first", ({ balance }: { balance: number }) => ({ balance: balance - 1 }));
+  });
+  await damageTable(flipBitIn, "ann");
+  await withBank(async ({ accounts }) => {
+    const advice = await messageOf(accounts.get("ann"));
+    expect(advice).toContain("half of a transaction");
+    await type(commandsIn(advice, "restore"));
+    expect(await accounts.getMany(["ann", "anna"])).toMatchObject([{ balance: 30 }, null]);
+  });
+  expect(await audit("restored")).toEqual(["ann", "anna"]);
 });
 
 test("a whole restore replaces one damaged record, deletes another, and needs no repair", async () => {

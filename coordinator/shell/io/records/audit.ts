@@ -9,6 +9,7 @@ import { quotedKey, shellWord } from "../../../../shared/text.ts";
 import type { Reply } from "../../command.ts";
 import { countOf, escaped } from "../../text.ts";
 import { type Action, commandFor, incompleteDefinition } from "./action.ts";
+import { HALF_TRANSACTION } from "../../../../shared/client/collections/damage-advice.ts";
 
 const TERMINAL_PROBLEMS_MAX = 20;
 
@@ -84,6 +85,7 @@ async function adviceFor(
   return [
     ...unbuilt.map(({ name }) => `The index ${name} is not built yet: the application's prepare() builds it.`),
     ...(damaged ? [`Restore each damaged record: ${restore(damaged)}.`, `Or delete it: ${remove(damaged)}.`] : []),
+    ...(damaged ? [`${HALF_TRANSACTION} \`./runtime restore <folder> --into <directory>\`.`] : []),
     ...(other ? [`Update each duplicate or invalid record, or delete it: ${remove(other)}.`] : []),
   ];
 }
