@@ -47,9 +47,11 @@ async function walk(
   // Without the schema, an optional field that no record has yet would look misspelt.
   warned.add("HOLDFAST_EMPTY_INDEX");
   let records = 0;
+  // A large group of an index has many pages without a record.
+  let pages = 0;
   const onProgress = (progress: { readonly records: number }): void => {
     ({ records } = progress);
-    context.progress(`${mode}: ${countOf(records, "record")}`);
+    context.progress(`${mode}: ${countOf(records, "record")}, ${countOf(++pages, "page")} of keys`);
   };
   try {
     const problems = await collection.records[mode]({ onProgress, ...collection.limits });
