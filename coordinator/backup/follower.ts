@@ -197,5 +197,6 @@ function mayRecover(error: unknown): boolean {
 }
 
 function ofAnotherCluster(): KvError {
-  return new KvError("BAD_REQUEST", "this is a copy of another cluster: use another folder, or an empty cluster");
+  const cause = "the target is a copy of another cluster or store, such as one that a restore has replaced";
+  return new KvError("BAD_REQUEST", `${cause}: use another folder, or with --to an empty cluster`);
 }

@@ -49,7 +49,7 @@ export async function backup(flags: Flags, words: readonly string[]): Promise<nu
   try {
     const folder = folderIn(words);
     checkTokens(flags, "backup");
-    const source = await openSource(flags, warn);
+    const source = await openSource(flags, folder, warn);
     const sink = new FolderSink(path.resolve(folder), flags.keep ?? Infinity, warn);
     const oneOff = new OneOffBackup(sink);
     onStopSignal((signal) => {
@@ -97,17 +97,19 @@ async function copy(oneOff: OneOffBackup, source: Source, folder: string, warn: 
     const what = typeof key === "string" ? `the key ${JSON.stringify(key)}` : "a part of the data";
     const directory = source.stoppedDirectory === undefined ? "" : ` ${shellWord(source.stoppedDirectory)}`;
     const next = `run \`./runtime verify${directory}\`, and restore or salvage what it names`;
-    const text = `${what} is damaged on disk, so no backup was written. Those in ${folder} are kept; ${next}`;
+    const text = `${what} is damaged on disk, so no backup was written, and nothing in ${folder} was deleted; ${next}`;
     throw new KvError("DAMAGED", text, error.details);
   } finally {
     await source.close();
   }
 }
 
-async function openSource(flags: Flags, warn: (text: string) => void): Promise<Source> {
+async function openSource(flags: Flags, folder: string, warn: (text: string) => void): Promise<Source> {
   const file = flags.connect ? undefined : await clusterFileOfStore(flags);
   if (file !== undefined) {
     const store = path.dirname(file);
+    if (path.resolve(folder).startsWith(path.resolve(store, "..") + path.sep))
+      warn(`${safeText(folder)} is inside the store's directory, and would be lost with it: use another disk`);
     const isStopped = (await applicationOf(store)) === undefined;
     if (isStopped || isSharedWithUser(store)) {
       const ignored = flags.clusterFileGiven ? undefined : overriddenVariable(file);
@@ -130,7 +132,7 @@ async function clusterFileOfStore({ clusterFile, clusterFileGiven }: Flags): Pro
 
 function summaryOf({ isFull, entries }: BackupProgress, folder: string, at: string): string {
   const what = isFull
-    ? `Wrote a full backup of ${countOf(entries, "key")} to`
+    ? `Wrote a full backup (${entries} keys and changes) to`
     : `Added ${countOf(entries, "change")} to the backup in`;
   return `${what} ${safeText(folder)}.\nThis is the state of ${at}.`;
 }

@@ -149,6 +149,7 @@ export async function checkOnlyCopy(store: string): Promise<void> {
  * @param nodes A user who asks for one, as for a restore, does not mean to grow a store.
  */
 export function otherStoresText(nodes?: number): string {
+  if (isEmbedded(UP_DIRECTORY)) return ""; // the others may be what a restore has replaced
   const own = identityOf(UP_DIRECTORY);
   const above = findDefaultSeeds(process.cwd(), {}).files.map((file) => path.dirname(path.dirname(file)));
   const stores = [...new Set([...directoriesBelow(), ...above])].filter(

@@ -84,6 +84,7 @@ async function restoreInPlace(context: ShellContext, state: Snapshot, { options 
   const scope = { prefix: options["prefix"] ?? "", ifAbsent: "if-absent" in options };
   const isKeysOnly = "keys-only" in options || scope.prefix !== "" || scope.ifAbsent;
   const saved = isKeysOnly ? undefined : await state.applications();
+  if (!isKeysOnly) await checkIsRunning(context);
   const plan = await planRestore(context, state, scope);
   const isDryRun = "dry-run" in options;
   const otherCluster = await isOtherCluster(context, state);
@@ -96,6 +97,16 @@ async function restoreInPlace(context: ShellContext, state: Snapshot, { options 
     notes: apps.notes,
     json: { otherCluster, apps: apps.install.length, ...reply.json },
   };
+}
+
+/** The usual advice is to start a cluster, whose directory `open` would then refuse. */
+async function checkIsRunning(context: ShellContext): Promise<void> {
+  try {
+    await context.valueBytesMax();
+  } catch (error) {
+    context.warn("A lost store of open() needs no cluster: `./runtime restore <folder> --into ./data`");
+    throw error;
+  }
 }
 
 /** Filling an empty cluster destroys nothing, and neither does a rerun after an interruption. */

@@ -31,6 +31,8 @@ test("a backup under load has every earlier payment and the right total, and lea
     expect(await holdfast("status")).not.toMatch(/follower/i);
   });
   fs.rmSync(inFolder("data"), { recursive: true });
+  const unused = `--connect 127.0.0.1:${await freePort()}`;
+  expect(await holdfast(`restore backups --at now ${unused}`, 3)).toContain("--into");
   expect(await holdfast("restore backups --into data")).toContain("its backups need a new folder");
   expect(await audit("data")).toContain("before");
   expect(await holdfast("backup backups", 2)).toContain("use another folder");
@@ -68,7 +70,8 @@ test("it needs shared or a port, and a folder without a follower", async () => {
   await follower.open();
   expect(await holdfast("backup backups", 2)).toContain("another process writes");
   await follower.close();
-  await holdfast("backup backups");
+  expect(await holdfast("backup backups")).not.toContain("Warning");
+  expect(await holdfast("backup data/backups")).toContain("inside the store's directory");
 });
 
 test("it finishes the retention, and its status says if that has failed", async () => {
