@@ -92,7 +92,7 @@ test.skipIf(!has("jq"))("the backup commands verify a backup, go back in time an
   await using kv = await connectToCluster();
   for (const key of ["order:17", "order:18"]) await kv.put(key, "paid");
   expect(await terminal.shell(backup)).toContain("Wrote a full backup");
-  expect(await terminal.shell(into.replace("./data", "./restored"))).toContain("It is a new store");
+  expect(await terminal.shell(into.replace("./data", "./restored 2>&1"))).toContain("It is a new store");
   {
     await using _follower = terminal.start(follow);
     await expect.poll(() => terminal.shell(status)).toContain("Follower");
