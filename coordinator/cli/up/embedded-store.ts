@@ -149,12 +149,13 @@ export async function checkOnlyCopy(store: string): Promise<void> {
  * @param nodes A user who asks for one, as for a restore, does not mean to grow a store.
  */
 export function otherStoresText(nodes?: number): string {
-  if (isEmbedded(UP_DIRECTORY)) return ""; // the others may be what a restore has replaced
   const own = identityOf(UP_DIRECTORY);
   const above = findDefaultSeeds(process.cwd(), {}).files.map((file) => path.dirname(path.dirname(file)));
   const stores = [...new Set([...directoriesBelow(), ...above])].filter(
     (directory) => isEmbedded(storeDirectory(directory)) && identityOf(storeDirectory(directory)) !== own,
   );
+  // This is a store, too. Another one may be what a restore has replaced, so it gets no advice.
+  if (isEmbedded(UP_DIRECTORY)) return stores.map((other) => `Another store is in ${safeText(other)}.\n`).join("");
   const cluster = nodesWithData(UP_DIRECTORY).length === 0 ? "This new cluster is empty" : "This is another cluster";
   const advice = (directory: string): string[] => [
     `To grow that instead: ./runtime down, move ${UP_DIRECTORY} away, and then`,

@@ -79,6 +79,11 @@ test("a cluster of one node, as for a restore, gets no advice to grow the store 
   expect(otherStoresText(1)).toBe("This new cluster is empty. Your application's store is in damaged.\n");
 });
 
+test("a restored store does not call the replaced one the application's", () => {
+  for (const directory of ["data", "old"]) storeIn(directory);
+  expect(otherStoresText()).toBe("Another store is in old.\n");
+});
+
 test("the link survives a move of the project, and is not replaced if the store is gone", async () => {
   storeIn("store");
   await linkStore("store");
