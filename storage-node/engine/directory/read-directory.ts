@@ -3,10 +3,9 @@
 
 import { join } from "node:path";
 import { decodeState } from "../../../shared/model/cluster-state.ts";
-import { compare, type Incarnation, ZERO } from "../../../shared/model/record.ts";
+import { compare, highest, type Incarnation, type Version, ZERO } from "../../../shared/model/record.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { fieldsInFile } from "../../../shared/process/data-directory.ts";
-import { highest, type Version } from "../../../shared/model/record.ts";
 import { RecordCursor, versionAt } from "../codec.ts";
 import { applyRecord, cloneControlState, hasReplicas, slotState } from "../control-state.ts";
 import type { ControlState } from "../engine.ts";

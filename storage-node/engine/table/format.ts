@@ -264,13 +264,16 @@ export function decodeMeta(bytes: Buffer): TableMeta | undefined {
 /** @param bytes Without the checksum and the closing brace. */
 function parseMeta(bytes: Buffer): TableMeta {
   const restAt = 2 + bytes.readUInt16BE(0) * SLOT_BYTES;
-  const rest = JSON.parse(`${bytes.toString("utf8", restAt)}}`) as Omit<TableMeta, "control"> & {
+  const rest = JSON.parse(`${bytes.toString("utf8", restAt)}}`) as Omit<TableMeta, "control" | "newest"> & {
+    readonly newest?: Version;
     readonly control: Pick<ControlState, "identity"> & Partial<ControlState>;
   };
   const blank = blankControlState(rest.control.identity.incarnation);
   const { slots } = blank;
   for (let at = 2; at < restAt; at += SLOT_BYTES) slots[bytes.readUInt16BE(at)] = readSlot(bytes, at + 2);
-  return { ...rest, control: { ...blank, ...rest.control, slots } };
+  const control = { ...blank, ...rest.control, slots };
+  // The oldest tables lack `newest`. No write has a later epoch than the fence.
+  return { ...rest, control, newest: rest.newest ?? [control.fence, Number.MAX_SAFE_INTEGER] };
 }
 
 function readSlot(bytes: Buffer, at: number): SlotState {
