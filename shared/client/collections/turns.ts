@@ -57,7 +57,9 @@ export class Turns {
       this.#failure = undefined;
       return result;
     } catch (error) {
-      this.#failure = isTransient(error) ? (this.#failure ?? { atMs: monotonicMs(), error }) : undefined;
+      // NOT_READY is an answer about one declaration, and the next write may have another.
+      const isOutage = isTransient(error) && error.code !== "NOT_READY";
+      this.#failure = isOutage ? (this.#failure ?? { atMs: monotonicMs(), error }) : undefined;
       throw error;
     } finally {
       this.#passOn();

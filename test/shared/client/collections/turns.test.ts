@@ -35,3 +35,11 @@ test.each<[string, Write[], string]>([
   expect([await run(writes), turns.isIdle]).toEqual([expected, true]);
   expect(await run([[1, "LOST"], [1]])).toContain("ok");
 });
+
+test("a write of an unprepared declaration is no outage for the writes behind it", async () => {
+  const turns = new Turns(1);
+  const patience = { deadlineAtMs: Infinity, signal: undefined, outageMs: 0 };
+  const refused = turns.run(patience, () => Promise.reject(new KvError("NOT_READY", "call prepare")));
+  const results = await Promise.allSettled([refused, turns.run(patience, () => Promise.resolve())]);
+  expect(results.map(({ status }) => status)).toEqual(["rejected", "fulfilled"]);
+});
