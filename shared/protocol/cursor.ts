@@ -42,6 +42,10 @@ export function withHistory(cursor: string, { timeline, newest }: CursorHistory)
   return cursor + (timeline === undefined ? "" : `.${timeline}`) + (newest === undefined ? "" : `:${newest}`);
 }
 
+export function withoutNewest(cursor: string): string {
+  return cursor.replace(/:\d+$/, "");
+}
+
 /** Undefined if the text is not a cursor. */
 export function parseCursor(text: string): Cursor | undefined {
   const [, pair = "", cluster = "", timeline, newest] = CURSOR.exec(text) ?? [];
