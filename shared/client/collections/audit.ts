@@ -7,7 +7,6 @@ import { KvError } from "../../errors.ts";
 import { fieldsIn } from "../../json.ts";
 import { COLLECTION_PROBLEMS_MAX } from "../../limits.ts";
 import { quotedKey } from "../../text.ts";
-import { toJson } from "../json.ts";
 import type { CommitOptions } from "../options.ts";
 import { Transaction } from "../transaction.ts";
 import { limitsOf } from "./arguments.ts";
@@ -16,10 +15,11 @@ import type { Seen } from "./definition.ts";
 import { EmptyFields } from "./drift.ts";
 import { entriesOf, type EntryKey, type RecordKey, recordKey, type StoredIndex } from "./format.ts";
 import { decode, invalid } from "./record-codec.ts";
-import type { Store } from "./store.ts";
+import type { Store, StoredRecord } from "./store.ts";
 import type { CollectionProblem, UpkeepOptions } from "./types.ts";
 import { isSameExpiry, TransactionView, type Value, type View } from "./views.ts";
 import { locate, optimistically, patiently, walk } from "./walk.ts";
+import { recordJson } from "./values/record-json.ts";
 
 interface Finding {
   readonly problem: CollectionProblem;
@@ -110,7 +110,7 @@ async function examineRecord(
   const entries = entriesOf(at, fieldsIn(record.text), seen.definition.indexes);
   const tooLarge = refusalOf(store, at, () => store.checkSize(at, entries));
   if (tooLarge.length > 0) return tooLarge;
-  const findings = refusalOf(store, at, () => checkIndexedFields(store, seen, at, record.text));
+  const findings = refusalOf(store, at, () => checkIndexedFields(store, seen, { at, text: record.text }));
   const due = [...entries].filter(([, index]) => isDue(index));
   const found = await Promise.all(due.map(([key, index]) => store.readEntry(view, at, key, index)));
   for (const { key, index, value, rival } of found) {
@@ -136,8 +136,8 @@ function refusalOf(store: Store, at: RecordKey, check: () => void): Finding[] {
 }
 
 /** If the schema supplies or changes an indexed field, a list lacks a record that seems to match. */
-export function checkIndexedFields(store: Store, { own }: Seen, at: RecordKey, text: string): void {
-  const asRead = toJson(at.key, decode(store.declaration.schema, at, text));
+export function checkIndexedFields(store: Store, { own }: Seen, { at, text, json }: StoredRecord): void {
+  const asRead = recordJson(at.key, decode(store.declaration.schema, at, text, json));
   if (asRead === text) return;
   const [read, stored] = [fieldsIn(asRead), fieldsIn(text)];
   for (const index of own.values()) {

@@ -5,10 +5,10 @@
 import { badRequest, KvError } from "../../errors.ts";
 import { type Fields, fieldsIn, isObject, jsonIn } from "../../json.ts";
 import { quotedKey } from "../../text.ts";
-import { toJson } from "../json.ts";
 import { notJson, type StandardSchema, validated } from "../schema.ts";
 import type { RecordKey } from "./format.ts";
 import { depthOf, isSameJson, unshare } from "./values/trees.ts";
+import { recordJson, storedFields } from "./values/record-json.ts";
 
 const DATE_ADVICE = "JSON stores a Date as text, so the schema has to accept text there, as z.coerce.date() does";
 const OUTPUT_ADVICE = "The schema has to accept its own output, because that is what is stored";
@@ -48,13 +48,13 @@ export function decode(
 /** The schema's output as parsed JSON, or undefined if the schema refuses the text. */
 function normalized(schema: StandardSchema, at: RecordKey, text: string): Fields | undefined {
   const record = unlessInvalid(() => decode(schema, at, text));
-  return record && fieldsIn(toJson(at.key, record));
+  return record && fieldsIn(recordJson(at.key, record));
 }
 
 /** @throws KvError INVALID_VALUE, or BAD_REQUEST if JSON cannot hold the value */
 export function encode(schema: StandardSchema, at: RecordKey, value: Fields): Encoded {
-  const given = throughJson(schema, at, value, toJson(at.key, value));
-  const output = toJson(at.key, given.record);
+  const given = throughJson(schema, at, value, recordJson(at.key, value));
+  const output = recordJson(at.key, given.record);
   if (output === given.text) return given;
   const stored = throughJson(schema, at, given.record, output, OUTPUT_ADVICE);
   const again = JSON.stringify(stored.record);
@@ -84,10 +84,10 @@ function throughJson(schema: StandardSchema, at: RecordKey, value: Fields, text:
  */
 export function encodePatch(schema: StandardSchema, at: RecordKey, text: string, patch: Fields): Encoded {
   if ("id" in patch && patch["id"] !== at.id) throw badRequest("an id cannot change: delete the record, and insert it");
-  const stored = fieldsIn(text);
+  const stored = storedFields(text);
   const old = normalized(schema, at, text);
-  const whole = encode(schema, at, { ...(old ?? stored), ...patch, id: at.id });
-  const wanted = fieldsIn(whole.text);
+  const whole = encode(schema, at, { ...(old ?? fieldsIn(text)), ...patch, id: at.id });
+  const wanted = storedFields(whole.text);
   const names = Object.keys({ ...old, ...wanted, ...patch });
   // The schema may read another stored value as this one. An equal object may have newer fields.
   const isSet = (name: string): boolean =>

@@ -16,7 +16,7 @@ import { withDetails } from "./record-codec.ts";
 import type { Store } from "./store.ts";
 import type { UpkeepOptions } from "./types.ts";
 
-const PAGE_KEYS = 500;
+const PAGE_KEYS = 1_000;
 /** Leaves half of the definition's copies to the application's writes. */
 export const CONCURRENT_VISITS = DEFINITION_COPIES / 2;
 /** With the default timeout, these outlast a slow failover. */

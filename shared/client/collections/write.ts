@@ -1,7 +1,7 @@
 // Changes one record and its index entries in a transaction (I1, I2, I3). No other code changes a
 // record.
 import { isDamaged, KvError } from "../../errors.ts";
-import { type Fields, fieldsIn } from "../../json.ts";
+import type { Fields } from "../../json.ts";
 import { quotedKey } from "../../text.ts";
 import type { Seen } from "./definition.ts";
 import { entriesOf, type RecordKey, type StoredIndex } from "./format.ts";
@@ -10,6 +10,7 @@ import { type Encoded, withDetails } from "./record-codec.ts";
 import type { Store } from "./store.ts";
 import type { RecordOptions } from "./types.ts";
 import { isSameExpiry, type TransactionView, type Value, type Work } from "./views.ts";
+import { storedFields } from "./values/record-json.ts";
 
 interface Replaced<After extends Value | undefined = Value | undefined> {
   readonly before: Value | undefined;
@@ -93,7 +94,7 @@ async function replace(
   { before, after }: Replaced,
 ): Promise<void> {
   const entriesIn = (value: Value | undefined): Map<string, StoredIndex> =>
-    value ? entriesOf(at, fieldsIn(value.text), seen.definition.indexes) : new Map();
+    value ? entriesOf(at, storedFields(value.text), seen.definition.indexes) : new Map();
   const [old, wanted] = [entriesIn(before), entriesIn(after)];
   store.checkSize(at, wanted);
   const keepsExpiry = before && after && isSameExpiry(before.expiry, after.expiry);

@@ -4,7 +4,7 @@
 // This is only the plain case. `indexRecord` gets every record that is refused, or whose commit has
 // not succeeded, and decides what is wrong with it.
 import { KvError } from "../../../errors.ts";
-import { fieldsIn } from "../../../json.ts";
+import { asFields, jsonIn } from "../../../json.ts";
 import { ATOMIC_BATCH_KEYS } from "../../../limits.ts";
 import type { Entry } from "../../entry.ts";
 import type { CommitOptions } from "../../options.ts";
@@ -54,10 +54,11 @@ function unindexed({ store, seen, numbers }: Build, record: Entry): Unindexed | 
   const at = parseKey(store.root, record.key);
   if (!at || !("id" in at)) return undefined;
   const text = textOf(record);
-  const entries = entriesOf(at, fieldsIn(text), seen.definition.indexes);
+  const json = jsonIn(text);
+  const entries = entriesOf(at, asFields(json), seen.definition.indexes);
   try {
     store.checkSize(at, entries);
-    checkIndexedFields(store, seen, at, text);
+    checkIndexedFields(store, seen, { at, text, json });
   } catch {
     return undefined;
   }

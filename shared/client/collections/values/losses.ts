@@ -11,6 +11,7 @@ import type { RecordKey } from "../format.ts";
 import { outputWith } from "./probes.ts";
 import { type Encoded, invalid } from "../record-codec.ts";
 import { hasToJson, isSameJson, ownField, somePair } from "./trees.ts";
+import { storedFields } from "./record-json.ts";
 
 const askedForId = new WeakSet<StandardSchema>();
 
@@ -26,7 +27,7 @@ export function checkLosses(schema: StandardSchema, { at, given, after }: Write)
   const hidden = hiddenField(schema, given, after);
   if (hidden !== undefined)
     throw invalid(at, `would not store its field ${quotedKey(hidden)}, which its toJSON omits: hide it after the read`);
-  const stored = fieldsIn(after.text);
+  const stored = storedFields(after.text);
   const hasWrapper = somePair(after.record, stored, isWrapper);
   if (hasWrapper && isMasked(given, after.record)) warnOfToJson();
   if (somePair(given, stored, isCoerced)) warnOfCoercion(schema, given, after.text);
@@ -87,7 +88,7 @@ export function isMasked(given: Fields, record: Fields): boolean {
 
 /** A wrapper that was read and is written back hides its value from us, but the stored JSON has it. */
 function masksStored(schema: StandardSchema, { given, after }: Write, before: string): boolean {
-  if (!somePair(given, fieldsIn(after.text), isWrapper)) return false;
+  if (!somePair(given, storedFields(after.text), isWrapper)) return false;
   try {
     return isMasked(fieldsIn(before), validated(schema, "", fieldsIn(before)) as Fields);
   } catch {

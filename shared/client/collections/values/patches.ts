@@ -1,13 +1,14 @@
 // Turns the argument of `update` into the fields to replace, and notices a patch that would not do
 // what it says.
 import { badRequest } from "../../../errors.ts";
-import { type Fields, fieldsIn, isObject } from "../../../json.ts";
+import { type Fields, isObject } from "../../../json.ts";
 import { quotedKey } from "../../../text.ts";
 import type { StandardSchema } from "../../schema.ts";
 import { warnWithCode } from "../../warnings.ts";
 import { recordOf } from "../arguments.ts";
 import { declares } from "./probes.ts";
 import { isSameJson, ownField, unshare } from "./trees.ts";
+import { storedFields } from "./record-json.ts";
 
 /** Those of MongoDB, which a schema that keeps unknown fields would store. */
 const OPERATOR = /^\$(set|unset|inc|push|pull|addToSet)$/;
@@ -48,10 +49,10 @@ export function computedPatch(compute: (record: Fields) => unknown, record: Fiel
  * @throws KvError BAD_REQUEST for a path, such as `home.city`
  */
 export function checkNames(schema: StandardSchema, patch: Fields, before: string, after: string): void {
-  const old = fieldsIn(before);
+  const old = storedFields(before);
   const added = Object.keys(patch).filter((name) => !Object.hasOwn(old, name));
   if (added.length === 0) return;
-  const stored = fieldsIn(after);
+  const stored = storedFields(after);
   const heads = added.map((name) => [name, /^[^.[]+(?=[.[])/.exec(name)?.[0]] as const);
   for (const [name, head = ""] of heads.filter(([, first]) => first !== undefined).slice(0, PROBED_NAMES_MAX)) {
     const isApplied = !Object.hasOwn(patch, head) && Object.hasOwn(old, head) && !isSameJson(old[head], stored[head]);
@@ -74,7 +75,7 @@ export function checkNames(schema: StandardSchema, patch: Fields, before: string
 export function warnOfErasure(patch: Fields, before: string, after: string, isComputed: boolean): void {
   const unset = Object.keys(patch).filter((name) => patch[name] === undefined);
   if (unset.length === 0) return;
-  const [old, stored] = [fieldsIn(before), fieldsIn(after)];
+  const [old, stored] = [storedFields(before), storedFields(after)];
   const erased = unset.find((name) => Object.hasOwn(old, name) && !isSameJson(old[name], stored[name]));
   if (erased === undefined) return;
   const advice = isComputed

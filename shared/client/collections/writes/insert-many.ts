@@ -4,7 +4,7 @@
 // After an error, no further batch begins, but the running ones end. So the error can say exactly
 // which records are stored (I11).
 import { badRequest, KvError } from "../../../errors.ts";
-import { fieldsIn, isObject } from "../../../json.ts";
+import { isObject } from "../../../json.ts";
 import { ATOMIC_BATCH_KEYS } from "../../../limits.ts";
 import { clearTimeout, nextIteration, setTimeout } from "../../../process/timers.ts";
 import { onAbort } from "../../abort.ts";
@@ -16,6 +16,7 @@ import type { Store } from "../store.ts";
 import type { UpkeepOptions } from "../types.ts";
 import type { TransactionView } from "../views.ts";
 import { type Insertion, insertRecord } from "../write.ts";
+import { storedFields } from "../values/record-json.ts";
 
 // With the definition's key and the bytes of all keys, a batch still takes the fast path of `open`.
 const BATCH_KEYS = ATOMIC_BATCH_KEYS - 1;
@@ -207,7 +208,7 @@ function idsIn({ records }: Batch, start: number, count: number): string[] {
 }
 
 function claimsOf({ at, text }: Insertion, unique: readonly StoredIndex[]): string[] {
-  return unique.length === 0 ? [at.key] : [at.key, ...entriesOf(at, fieldsIn(text), unique).keys()];
+  return unique.length === 0 ? [at.key] : [at.key, ...entriesOf(at, storedFields(text), unique).keys()];
 }
 
 /**

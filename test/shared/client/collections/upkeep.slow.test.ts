@@ -25,7 +25,7 @@ useStore();
 const RANK = ["rank", { rank: 3 }] as const;
 const NOT_READY = { code: "NOT_READY" };
 /** More than a page of the build. */
-const MANY = 520;
+const MANY = 1_020;
 
 async function withMany(): Promise<void> {
   await prepared({});
