@@ -10,8 +10,8 @@ import { indexRecord } from "./audit.ts";
 import { indexPage } from "./upkeep/build-batches.ts";
 import type { Seen } from "./definition.ts";
 import { warnOfDrops, warnOfNewSchema } from "./drift.ts";
-import { type Definition, definitionKey, progressKey, recordPrefix } from "./format.ts";
-import { decode, encode } from "./record-codec.ts";
+import { type Definition, definitionKey, progressKey, type RecordKey, recordPrefix } from "./format.ts";
+import { decode, encode, withDetails } from "./record-codec.ts";
 import type { Store } from "./store.ts";
 import type { UpkeepOptions } from "./types.ts";
 import { PlainView } from "./views.ts";
@@ -124,12 +124,21 @@ export function rewrite(store: Store, options: UpkeepOptions): Promise<void> {
 
 export async function clear(store: Store, scope: string, options: UpkeepOptions): Promise<void> {
   let deleted = 0;
+  /** A delete whose answer was lost counts, whatever its retry ends with. */
+  let doubt: KvError | undefined;
+  const onRecord = async (at: RecordKey): Promise<void> => {
+    try {
+      await writeRecord(store, at, options, () => undefined);
+      deleted++;
+    } catch (error) {
+      if (error instanceof KvError && error.outcome === "unknown") doubt = error;
+      throw error;
+    }
+  };
   try {
-    await walk(store, options, {
-      prefix: recordPrefix(scope),
-      onRecord: (at) => writeRecord(store, at, options, () => undefined).then(() => deleted++),
-    });
+    await walk(store, options, { prefix: recordPrefix(scope), onRecord });
   } catch (error) {
-    throw partlyDeleted("clear", error, deleted);
+    const seemsFailed = deleted === 0 && error instanceof KvError && error.outcome === "failed";
+    throw seemsFailed && doubt ? withDetails(doubt, error.details) : partlyDeleted("clear", error, deleted);
   }
 }

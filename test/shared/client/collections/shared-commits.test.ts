@@ -108,3 +108,9 @@ test("after a refused commit, each write gets its own answer", async () => {
   const ends = await Promise.all([users.update("a", bump), users.delete("a")].map(endOf));
   expect(ends).toEqual(["DISK_FULL", { found: true }]);
 });
+
+test("clear has not failed if a delete's answer was lost, and its retry is refused", async () => {
+  const { users } = await counting("LOST", "FORBIDDEN");
+  await expect(users.clear()).rejects.toMatchObject({ outcome: "unknown" });
+  expect(await users.get("a")).toBeNull();
+});
