@@ -42,6 +42,8 @@ test.each(SEEDS)("N11: a cluster goes back to old copies with --accept-old-data 
     world.runFor(between(random, 0, 2_000));
   }
   world.runFor(10_000);
+  // A write that only the newest copy has would otherwise appear later, like one in doubt.
+  expect(cluster.must({ op: "repair" })).toMatchObject({ slotsLeft: 0 });
   const value = cluster.get();
   expect(Number(value), String(value)).toBeGreaterThanOrEqual(oldest);
   expect(Number(value)).toBeLessThanOrEqual(newest);
