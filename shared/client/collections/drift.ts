@@ -1,4 +1,4 @@
-// Warns during upkeep if the schema, the indexes and the stored records do not fit together.
+// Warns if the schema, the indexes and the stored records do not fit together.
 import { type Fields, fieldsIn, isObject } from "../../json.ts";
 import { applicationClockMs } from "../../process/clock.ts";
 import { within } from "../../process/timers.ts";
@@ -99,6 +99,24 @@ export function warnOfDrops({ name, schema, version }: Declaration, seen: Seen, 
   if (!somePair(stored, fieldsIn(after.text), (_old, kept) => kept === undefined)) return;
   const text = `rewrite drops stored fields of ${quotedKey(name)} that this schema lacks, and that newer code may use`;
   warnWithCode("HOLDFAST_REWRITE_DROPS", `${text}: if that is intended, raise version and call prune() first`);
+}
+
+/** For a write by older code, which cannot mean to remove a field that its schema does not read. */
+export function warnOfNewerFields({ name, schema }: Declaration, before: string, after: string): void {
+  const unread = countUnread(schema, before);
+  if (unread === 0 || countUnread(schema, after) >= unread) return;
+  const text = `a write drops fields of ${quotedKey(name)} that this schema lacks, and that a higher version may use`;
+  warnWithCode("HOLDFAST_NEWER_FIELDS", `${text}: use update, and let nested objects keep unknown fields`);
+}
+
+function countUnread(schema: Declaration["schema"], text: string): number {
+  const stored = fieldsIn(text);
+  let count = 0;
+  somePair(stored, outputWith(schema, text, {}) ?? stored, (_value, read) => {
+    if (read === undefined) count++;
+    return false;
+  });
+  return count;
 }
 
 /** Finds the indexed fields for which no record has a value, although they are not just optional. */

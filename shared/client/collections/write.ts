@@ -4,6 +4,7 @@ import { isDamaged, KvError } from "../../errors.ts";
 import type { Fields } from "../../json.ts";
 import { quotedKey } from "../../text.ts";
 import type { Seen } from "./definition.ts";
+import { warnOfNewerFields } from "./drift.ts";
 import { entriesOf, type RecordKey, type StoredIndex } from "./format.ts";
 import { reportMove } from "./loops.ts";
 import { type Encoded, withDetails } from "./record-codec.ts";
@@ -118,6 +119,8 @@ async function replace(
   const entry = after && { text: at.id, expiry: after.expiry };
   for (const key of changing.keys()) view.set(key, wanted.has(key) ? entry : undefined);
   reportMove(store.internals, at.id, old, wanted);
+  if (before && after && store.declaration.version < seen.definition.maxVersion)
+    warnOfNewerFields(store.declaration, before.text, after.text);
 }
 
 /** It names neither the value, which may be secret, nor the other record. */

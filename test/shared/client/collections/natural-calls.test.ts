@@ -1,7 +1,7 @@
 // Calls as a hurried user writes them. test/clients/collections-oracle draws many more.
 import { expect, test, vi } from "vitest";
 import type { Fields } from "../../../../shared/json.ts";
-import { declared, idsOf, prepared, schemaOf, useStore } from "./users.ts";
+import { declared, idsOf, prepared, schemaOf, stored, type Users, useStore } from "./users.ts";
 import { useWarnings, warned } from "./warned.ts";
 
 useStore();
@@ -60,3 +60,31 @@ test("onInvalid gets a record that has become invalid, and the page stays full",
   expect(idsOf(await strict.list("all", {}, { limit: 2 }))).toEqual(["b", "c"]);
   expect(errors).toMatchObject([{ code: "INVALID_VALUE", details: { id: "a" } }]);
 });
+
+test.each<[string, (old: Users) => Promise<unknown>, string[]]>([
+  ["puts the record", (old) => old.put({ id: "a", home: {} }), ["NEWER_FIELDS"]],
+  ["replaces a nested object", (old) => old.update("a", { home: { city: "Oslo" } }), ["NEWER_FIELDS"]],
+  ["removes a field of its own", (old) => old.update("a", () => ({ name: undefined })), []],
+  ["deletes the record", (old) => old.delete("a"), []],
+])("old code warns if it drops the fields of a higher version: it %s", async (_name, write, warnings) => {
+  const schema = schemaOf(({ id, name, home }) => ({ id, name, home: { city: (home as Fields)["city"] } }));
+  const old = await prepared({ schema });
+  const newer = await prepared({ version: 1 });
+  await newer.insert({ id: "a", name: "a", rank: 1, home: { city: "Rome", zip: "00100" } });
+  await write(old);
+  expect(warned()).toEqual(warnings);
+});
+
+test("a schema that changes its input does not change the entries of a write", async () => {
+  const schema = schemaOf((value) => ((value["tags"] as string[]).includes("bad") ? spoil(value) : value));
+  const users = await prepared({ schema, indexes: { tags: { by: ["tags"] } } });
+  await declared({}).insert({ id: "a", tags: ["bad"] });
+  await expect(users.update("a", { name: "a" })).rejects.toMatchObject({ code: "INVALID_VALUE" });
+  await users.delete("a");
+  expect(await stored("users::")).toEqual({});
+});
+
+function spoil(value: Fields): false {
+  (value["tags"] as string[]).pop();
+  return false;
+}
