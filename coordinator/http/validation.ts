@@ -6,9 +6,12 @@
 import { Ajv, type ErrorObject, type ValidateFunction } from "ajv";
 import type { FastifyServerOptions } from "fastify";
 import { KvError } from "../../shared/errors.ts";
-import type { Properties, Schema } from "./schemas.ts";
+import { asFields } from "../../shared/json.ts";
+import { type Properties, PUT_BODY, type Schema } from "./schemas.ts";
 
 type Validate = (data: unknown) => { readonly error?: Error; readonly value?: unknown };
+
+const DOCUMENT_ADVICE = "to store a JSON document, send it as text/plain";
 
 const COMMON = {
   strict: false,
@@ -42,7 +45,9 @@ export function compileValidator(part: { readonly schema: Schema; readonly httpP
   return (data) => {
     validate ??= compile(part.schema, isQuery);
     if (validate(data)) return { value: data };
-    return { error: new KvError("BAD_REQUEST", words(validate.errors ?? [], isQuery ? "" : "body")) };
+    const problem = words(validate.errors ?? [], isQuery ? "" : "body");
+    const isDocument = part.schema === PUT_BODY && !("value" in asFields(data));
+    return { error: new KvError("BAD_REQUEST", isDocument ? `${problem}; ${DOCUMENT_ADVICE}` : problem) };
   };
 }
 

@@ -107,6 +107,8 @@ describe("errors of the request", () => {
     ["not an object", '"1"', "object"],
     ["null", "null", "object"],
     ["without a value", "{}", "value"],
+    ["a document", '{"name": "Ann"}', "send it as text/plain"],
+    ["a list", "[1, 2]", "send it as text/plain"],
     ["with a number", '{"value": 5}', 'body/value: must be string or {"base64": …}'],
     ["with null", '{"value": null}', 'body/value: must be string or {"base64": …}'],
     ["with other JSON", '{"value": {"a": 1}}', 'body/value: must be string or {"base64": …}'],
