@@ -104,7 +104,8 @@ async function checkIsRunning(context: ShellContext): Promise<void> {
   try {
     await context.valueBytesMax();
   } catch (error) {
-    context.warn("A lost store of open() needs no cluster: `./runtime restore <folder> --into ./data`");
+    if (error instanceof KvError && error.code === "NO_LEADER")
+      context.warn("A lost store of open() needs no cluster: `./runtime restore <folder> --into ./data`");
     throw error;
   }
 }
