@@ -69,6 +69,13 @@ describe("a script on standard input", () => {
     );
   });
 
+  test("says that it has removed the backslash of a path or a pattern", async () => {
+    const lines = ["put a C:\\Users", "put a 'C:\\Users'", 'put a "\\d+"', "put a one\\ word", "put a C:\\\\Users"];
+    const { output, errors } = await runLines(lines, { cluster: clusterWithKeys(1) });
+    expect(output).toContain("PUT a = C:Users -> ");
+    expect(errors).toBe("A backslash was removed. To keep it, put the word in single quotes.\n");
+  });
+
   test("uses the level of the session if a command has none", async () => {
     const cluster = clusterWithKeys(1);
     await runLines(["get key0", "consistency all", "get key0", "get key0 one", "put a b"], { cluster });
