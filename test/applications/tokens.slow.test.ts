@@ -115,7 +115,9 @@ describe("a program with an application's token", () => {
     }
     expect((await admin.get("env/n"))?.text()).toBe("4");
     vi.stubEnv("HOLDFAST_TOKEN", ADMIN);
-    await expect(connect(cluster.leader.address, PATIENT)).rejects.toMatchObject({ code: "UNAUTHORIZED" });
+    await expect(connect(cluster.leader.address, PATIENT)).rejects.toMatchObject(
+      refusal("UNAUTHORIZED", "HOLDFAST_TOKEN was ignored"),
+    );
   });
 });
 
