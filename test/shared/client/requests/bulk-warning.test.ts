@@ -20,4 +20,6 @@ test("a bulk write warns of invalid input, but not of a failed condition", async
     expect(await call()).toMatchObject([{ status: "rejected", reason: { code: "BAD_REQUEST" } }]);
     expect(warned()).toEqual(["INVALID_BULK_WRITE"]);
   }
+  expect(await kv.putMany([["a", "x".repeat(2 ** 21)]])).toMatchObject([{ reason: { code: "TOO_LARGE" } }]);
+  expect(warned()).toEqual(["INVALID_BULK_WRITE"]);
 });
