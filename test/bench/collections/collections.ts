@@ -20,14 +20,12 @@ type Part = Pick<Report, "rows" | "singles" | "versions">;
 const OPEN_TARGETS = { find: 0.3, page: 0.35, hotUpdates: 1, all: 0.2, load: 0.11, build: 0.006 };
 const CLUSTER_TARGETS = { insert: 1.5, busyFind: 1, load: 0.3 };
 const PLAIN_TARGET = { row: PREFIXES.open + ROWS.inserts.label, peer: "plain commits", atLeast: 0.3 };
-/** The rows share most of their code, so each needs only a short warm-up. */
-const COMPILING_MS_MAX = 2_000;
 /** The time of a call at another size, as a multiple of that at the usual size. */
 const GROWTH_FACTOR_MAX = 1.5;
 
 export async function collections(systems: Systems, { alone, growth }: Flags, given: Plan): Promise<Part> {
   needPackages();
-  const plan = { ...withShortTurns(given), compilingMsMax: Math.min(given.compilingMsMax ?? 0, COMPILING_MS_MAX) };
+  const plan = withShortTurns(given);
   const records = usual(growth.keys, KEYS);
   const ours = { ...startOpen(systems), records };
   const sqlites = alone ? [] : startSqlites(systems, plan, ["tuned sqlite"]);
@@ -99,7 +97,7 @@ async function measureReads(comparison: Comparison, others: readonly Sized[] = [
 
 /** V8 compiles the transactions sooner under many callers. Updates keep the sizes. */
 async function warmUpWrites(stores: readonly Sized[], { compilingMsMax = 0 }: Plan): Promise<void> {
-  for (const store of stores) await run(store, { call: "update", ms: 3 * compilingMsMax, inFlight: MANY });
+  for (const store of stores) await run(store, { call: "update", ms: compilingMsMax, inFlight: MANY });
 }
 
 function batched(peers: readonly Sized[], call: Call): Sized[] {
