@@ -178,3 +178,15 @@ test("without W7, a version that is given out twice hides a change", async () =>
 test("W7: a running client recovers although the epoch has gone back", async () => {
   await play(["copy", "put a", "restart", "put a", "restart", "put b", "save cursor", "put back", "put a"]);
 });
+
+// After the commit, the new leader's first cursor comes later than its first change.
+test.each<[string, Step[]]>([
+  ["a put", ["put a", "put back"]],
+  ["a new key", ["put b", "put back"]],
+  ["a delete", ["delete a", "put back"]],
+  ["a put whose version is issued again", ["put a", "put back", "put a"]],
+])("W13: %s is lost before a cursor has covered it", async (_name, rest) => {
+  const steps: Step[] = ["commit", "snapshot", "check", "copy", "put back", ...rest];
+  await play(steps, [], "one node");
+  await expect(play(steps, ["W13"], "one node")).rejects.toThrow("the running watch");
+});

@@ -14,6 +14,7 @@ import { Entry } from "../entry.ts";
 import type { LeaderFinder } from "../connection/leader-finder.ts";
 import type { WatchOptions } from "../options.ts";
 import { warnWithCode } from "../warnings.ts";
+import { UncoveredChanges } from "./uncovered.ts";
 import { budgetOf, type WatchBudget } from "./watch-budget.ts";
 
 /** One change of a key. */
@@ -76,6 +77,7 @@ export class Watch implements AsyncIterable<Change>, Disposable {
   readonly #present: Map<string, string> | undefined;
   /** Keys that existed before a reset, and that the new listing has not included yet. */
   #unconfirmed: Set<string> | undefined;
+  #sinceCursor: UncoveredChanges | undefined;
   #cursor: string | undefined;
   #ended = false;
   #error: KvError | undefined;
@@ -120,7 +122,7 @@ export class Watch implements AsyncIterable<Change>, Disposable {
         reset: (isRewound) => this.#reset(isRewound),
         changed: (changes) => this.#changed(changes),
         reached: ({ cursor }) => this.#reached(cursor),
-        failed: (error, isTransient) => void (isTransient || this.#end(error)),
+        failed: (error, isTransient) => (isTransient ? this.#uncovered?.disconnected() : this.#end(error)),
       },
     );
     this.#feed.start();
@@ -207,6 +209,11 @@ export class Watch implements AsyncIterable<Change>, Disposable {
     for (const wake of this.#sleepers.splice(0)) wake();
   }
 
+  /** W13. A watch with `since` has none, because it cannot start over. */
+  get #uncovered(): UncoveredChanges | undefined {
+    return this.#present && (this.#sinceCursor ??= new UncoveredChanges());
+  }
+
   get #waitingCount(): number {
     return this.#batch.changes.size + (this.#next?.changes.size ?? 0);
   }
@@ -248,7 +255,10 @@ export class Watch implements AsyncIterable<Change>, Disposable {
   }
 
   #changed(changes: readonly WatchedChange[]): void {
-    for (const change of changes) this.#add(change);
+    for (const change of changes) {
+      if (this.#uncovered?.add(change)) this.#present?.set(change.key, ""); // equals no version
+      this.#add(change);
+    }
     const keepsUp = this.#hasLoop && this.#isIdle; // so the slow loops do not pause it
     if (this.#isAbove(1) || (!keepsUp && this.#budget.isExceededBy(this))) {
       this.#feed.pause();
@@ -258,6 +268,8 @@ export class Watch implements AsyncIterable<Change>, Disposable {
   }
 
   #reached(cursor: string): void {
+    if (this.#sinceCursor?.mayBeLost && !this.#unconfirmed) return this.#feed.startOver();
+    this.#sinceCursor = undefined;
     if (this.#unconfirmed) {
       const version = cursor.split("-", 1)[0] ?? "";
       for (const key of this.#unconfirmed) this.#add({ key, value: null, version });

@@ -25,6 +25,7 @@ export const CLIENTS: Table = {
     ["C3-checked", "number < lostCheck", "false"],
     ["C3-retry", "this.queue?.hasOvertaken(this)", "false"],
   ],
+  "shared/client/watches/watch.ts": [["W13", "this.#uncovered?.disconnected()", "undefined"]],
   "shared/client/watches/change-feed.ts": [["W2-start", "start !== undefined", "false"]],
   "shared/client/connection/latest-version.ts": [
     ["C8-recent", "ageMs < PING_AFTER_MS", "true"],
