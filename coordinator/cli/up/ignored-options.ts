@@ -52,8 +52,9 @@ export function notYetText(flags: Flags, words: readonly string[], running: Runn
   ];
   if (ignored.length === 0) return "";
   const advice = `A cluster runs here already, with the options of its start. To use ${ignored.join(" ")}, first ./runtime down.\n`;
-  if (running.tuning === undefined) return advice;
-  return `${advice}The next start does not remember these values:\n  ${running.tuning.join("\n  ")}\n`;
+  const unusual = (running.tuning ?? []).filter((text) => tuning.every(({ defaultText }) => text !== defaultText));
+  if (unusual.length === 0) return advice;
+  return `${advice}The next start does not remember these values:\n  ${unusual.join("\n  ")}\n`;
 }
 
 function nameOf(option: string): string {

@@ -54,7 +54,7 @@ test("`up --detach` leaves a cluster behind that commands find, a second `up` jo
   const tuning = "--max-value 99 --election-timeout 1000 --replace-after 7 --read-cache 0";
   const tuned = await runtime(["up", "--detach", ...tuning.split(" ")]);
   expect(tuned.err).toContain(`To use ${tuning}, first ./runtime down.`);
-  expect(tuned.err).toMatch(/does not remember these values:\n.*\n {2}--election-timeout 60000\n/);
+  expect(tuned.err).toMatch(/does not remember these values:\n {2}--election-timeout 60000\n$/);
   const same = await runtime([...UP, "--detach", "--max-value", String(VALUE_BYTES_MAX_DEFAULT)]);
   expect(same).toMatchObject({ err: "", status: 0 });
   const [, address = "", ownPort = ""] = /coordinator ([\d.]+:(\d+))/.exec(begun.out) ?? [];
