@@ -37,7 +37,11 @@ const INTEGER_END = 10n ** BigInt(KEY_BYTES_MAX);
  * ```
  *
  * Each part must be followed by a separator, such as `:`, `~`, `/` or a space, or end the template.
- * `key.parse` reads the parts back: its template has `String`, `Number`, `BigInt` or `Date` for each.
+ * `key.parse` reads the parts back, with `String`, `Number`, `BigInt` or `Date` for each:
+ *
+ * ```ts
+ * const [user, date] = key.parse`orders:${String}~${Date}`(entry.key);
+ * ```
  * @throws KvError BAD_REQUEST, TOO_LARGE
  */
 export function key(literals: TemplateStringsArray, ...parts: readonly KeyPart[]): string {

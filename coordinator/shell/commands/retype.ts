@@ -1,7 +1,7 @@
-// The command retype: turns Redis strings back into the Redis collections that they were.
+// The command retype: turns Redis strings back into the Redis containers that they were.
 //
-// The Redis port stores a collection as text, and a string that resembles one as bytes. Earlier
-// releases stored some large collections as bytes, too. The two are indistinguishable, so this
+// The Redis port stores a container as text, and a string that resembles one as bytes. Earlier
+// releases stored some large containers as bytes, too. The two are indistinguishable, so this
 // command only lists candidates, and converts the keys that the operator names.
 import { type CollectionText, parseCollection } from "../../../shared/model/collection-text.ts";
 import { KvError } from "../../../shared/errors.ts";
@@ -25,10 +25,10 @@ export const RETYPE: CommandSpec = {
     { name: "list", help: "list the candidates, and change nothing", insteadOf: "key" },
     { name: "prefix", value: "prefix", help: "with --list: only keys that begin with this text", needs: "list" },
   ],
-  help: "turn Redis strings back into collections",
+  help: "turn Redis strings back into containers",
   details: [
-    "Earlier releases could store a large Redis collection as a string.",
-    "A real string can be identical, so name only keys that were collections.",
+    "Earlier releases could store a large Redis container as a string.",
+    "A real string can be identical, so name only keys that were containers.",
     "Keys of database 1 begin with ~db1:, and so on. The expiry is kept.",
   ],
   examples: ["retype --list", 'retype queues:default "~db1:views"'],
@@ -48,7 +48,7 @@ async function adoptedPrefix(context: ShellContext): Promise<string> {
   return grant?.hidden === false ? grant.prefix : "";
 }
 
-/** The Redis collection that a value may have been, and its text. */
+/** The Redis container that a value may have been, and its text. */
 function candidateIn(value: WireValue): (CollectionText & { readonly text: string }) | undefined {
   if (typeof value === "string" || valueBytes(value) < DAMAGED_CHARS_MIN) return undefined;
   const text = textOf(value) ?? "";
@@ -79,7 +79,7 @@ async function listCandidates(context: ShellContext, prefix: string): Promise<Re
   ]);
   return {
     lines: tableLines(["type", "members", "size", "key"], rows, context.style),
-    notes: [summary, "Convert those that your application uses as collections: retype <key…>"],
+    notes: [summary, "Convert those that your application uses as containers: retype <key…>"],
     json,
   };
 }
@@ -106,7 +106,7 @@ async function retypeKeys(context: ShellContext, keys: readonly string[]): Promi
   return { lines: [], json: { status: "ok", keys: results }, status };
 }
 
-/** Idempotent: a second attempt finds the collection that the first one has stored. */
+/** Idempotent: a second attempt finds the container that the first one has stored. */
 async function retypeKey(context: ShellContext, key: string): Promise<Result> {
   const entry = await nullIfAbsent(context.call<"get">({ op: "get", key, consistency: "quorum" }));
   if (entry === null) return "absent";

@@ -133,11 +133,13 @@ export type RecordUpdate<Output, Result, Ignores> = false extends
       | RecordPatch<[Ignores] extends [true] ? Partial<Output> : Output>
       | ((record: Output) => Result & RecordPatch<Output>);
 
+/** For the calls of a collection that can join a transaction. */
 export interface RecordOptions extends CommitOptions {
   /** Makes the call a part of this transaction. Then pass `timeoutMs` and `signal` to that. */
   readonly tx?: Transaction | undefined;
 }
 
+/** For `insert`, `put`, `update` and `upsert` of a collection. */
 export interface RecordWriteOptions extends RecordOptions {
   /** The record and its index entries expire after this time. `null` means never. */
   readonly ttlMs?: number | null | undefined;
@@ -145,6 +147,7 @@ export interface RecordWriteOptions extends RecordOptions {
   readonly expiresAt?: Date | undefined;
 }
 
+/** Selects a part of a sorted index, for `count`, `list` and `iterate`. */
 export interface RangeOptions<Bound = unknown> extends CommitOptions {
   /** Inclusive lower bound for the first `sort` field, or else the id. Null is within no bounds. */
   readonly from?: Bound | undefined;
@@ -154,6 +157,7 @@ export interface RangeOptions<Bound = unknown> extends CommitOptions {
   readonly startsWith?: (Bound extends number | boolean | Date ? never : string) | undefined;
 }
 
+/** For `list`. `iterate` takes all but `limit`. */
 export interface ListOptions<Bound = unknown, Output = unknown> extends RangeOptions<Bound> {
   /** Descending order. `from` stays the lower bound. */
   readonly reverse?: boolean | undefined;
@@ -170,7 +174,7 @@ export interface ListOptions<Bound = unknown, Output = unknown> extends RangeOpt
   readonly after?: string | null | undefined;
 }
 
-/** `timeoutMs` applies to each request, and `signal` stops the whole call. */
+/** For the long calls of a collection. `timeoutMs` bounds each step, and `signal` the whole call. */
 export interface UpkeepOptions extends CommitOptions {
   /** Called after each page of keys, with the number of records so far. */
   readonly onProgress?: ((progress: { readonly records: number }) => void) | undefined;

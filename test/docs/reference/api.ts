@@ -13,6 +13,8 @@ export const HAS_TYPEDOC = fs.existsSync(TYPEDOC);
 /** Every other entry point is an adapter. */
 const PAGE_OF: Readonly<Record<string, string>> = { ".": "client", "./embedded": "embedded", "./testing": "testing" };
 
+const GUIDE = " The methods of `kv` are in {@link KvClient}, and most of a collection in {@link TenantRecords}.";
+
 interface Manifest {
   readonly exports: Readonly<Record<string, { readonly import?: { readonly types: string } }>>;
 }
@@ -32,7 +34,7 @@ function entryPoints(): Map<string, Record<string, string>> {
 function moduleOf(page: string, entries: Record<string, string>): string {
   const names = Object.keys(entries).map((name) => `\`${name}\``);
   const files = Object.values(entries).map((file) => JSON.stringify(file.replace(/\.d\.ts$/, ".js")));
-  const header = `/**\n * All exports of ${names.join(", ")}.\n * @module ${page}\n */`;
+  const header = `/**\n * All exports of ${names.join(", ")}.${page === "client" ? GUIDE : ""}\n * @module ${page}\n */`;
   return [header, ...files.map((file) => `export * from ${file};`)].join("\n");
 }
 
@@ -44,6 +46,26 @@ const REPETITIONS = [
 
 function withoutRepetitions(page: string): string {
   return REPETITIONS.reduce((text, section) => text.replace(section, ""), page);
+}
+
+/** Begins the page with links to its entries. GitHub numbers the anchors of repeated headings. */
+function withContents(page: string): string {
+  const uses = new Map<string, number>();
+  const sections = new Map<string, string[]>();
+  let links: string[] = [];
+  for (const [, level, title = ""] of page.matchAll(/^(#+) (.+)$/gm)) {
+    const slug = title
+      .toLowerCase()
+      .replace(/[^\w -]/g, "")
+      .replaceAll(" ", "-");
+    const used = uses.get(slug) ?? 0;
+    uses.set(slug, used + 1);
+    if (level === "##") sections.set(title, (links = []));
+    if (level === "###") links.push(`[${title}](#${used === 0 ? slug : `${slug}-${used}`})`);
+  }
+  const filled = [...sections].filter(([, entries]) => entries.length > 0);
+  const lines = filled.map(([title, entries]) => `- **${title}:** ${entries.join(", ")}\n`);
+  return lines.length < 2 ? page : page.replace(/^(?=## )/m, `${lines.join("")}\n`);
 }
 
 /** @returns the text of each page, by its name */
@@ -62,7 +84,7 @@ export function apiPages(): Record<string, string> {
     execFileSync(process.execPath, [TYPEDOC, ...options, "--out", out, ...files], { cwd: TOOLS, encoding: "utf8" });
     const names = fs.readdirSync(out).filter((name) => name !== "README.md");
     const read = (name: string): string => withoutRepetitions(fs.readFileSync(path.join(out, name), "utf8"));
-    return Object.fromEntries(names.map((name) => [path.basename(name, ".md"), read(name)]));
+    return Object.fromEntries(names.map((name) => [path.basename(name, ".md"), withContents(read(name))]));
   } finally {
     fs.rmSync(folder, { recursive: true, force: true });
   }
