@@ -32,7 +32,8 @@ async function expectNoAgeing(given: Omit<Plan, "seed">): Promise<void> {
   const plan = { ...given, seed: SEED };
   const folder = fs.mkdtempSync(path.join(fastestFolder(), "holdfast-ageing-"));
   onTestFinished(() => fs.rmSync(folder, { recursive: true, force: true }));
-  const env = ["env", `TMPDIR=${folder}`, `NODE_OPTIONS=--import=${SMALL_LIMITS.href}`];
+  // Node.js 26 deprecates `module.register`, and Node.js 20 has nothing else.
+  const env = ["env", `TMPDIR=${folder}`, `NODE_OPTIONS=--disable-warning=DEP0205 --import=${SMALL_LIMITS.href}`];
   const life = startProgram("life.mjs", [JSON.stringify(plan)], folder, env, import.meta.dirname);
   const { code, stdout, stderr } = await life.ended;
   expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
