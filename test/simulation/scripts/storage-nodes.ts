@@ -118,7 +118,7 @@ export const STORAGE_NODE_SCRIPTS: Scripts = {
       cluster.put("old");
       world.crashNode(C);
       cluster.must({ op: "delete", key: KEY });
-      world.runFor(5_000);
+      world.runFor(11_000); // two attempts at a purge, which are 5 s apart
       world.startNode(C);
       world.runFor(3_000);
       return cluster.get();
