@@ -58,7 +58,9 @@ function runNode(args: readonly string[], cwd: string): Promise<string> {
 }
 
 async function install(): Promise<void> {
-  const { overrides } = readManifest(path.join(ROOT, "test/clients"));
+  // npm refuses an override of a direct dependency.
+  const pinned = Object.entries(readManifest(path.join(ROOT, "test/clients")).overrides ?? {});
+  const overrides = Object.fromEntries(pinned.filter(([name]) => name !== "vitest"));
   const latest = Object.fromEntries(PACKAGES.map((name) => [name, "latest"]));
   const dependencies = { ...latest, ...ALIASES, [NODE]: NODE_VERSION };
   fs.writeFileSync(path.join(folder, "package.json"), JSON.stringify({ type: "module", dependencies, overrides }));
