@@ -55,7 +55,9 @@ export class Program implements Disposable {
     if (HAS_PACKAGES && part === ".") args.unshift("--import", FINDS_BETTER_AUTH);
     for (let count = 0; count < PORTS; count++) args.push(String(await freePort()));
     await promisify(execFile)(process.execPath, args, { cwd, env: programEnv() });
-    return JSON.parse(readFileSync(path.join(cwd, "report.json"), "utf8")) as Report;
+    const report = readFileSync(path.join(cwd, "report.json"), "utf8");
+    // The record has the names that Node.js 20 gives these two symbols.
+    return JSON.parse(report.replace(/(?<=\w\.)Symbol\.(dispose|asyncDispose)"/g, 'nodejs.$1"')) as Report;
   }
 
   [Symbol.dispose](): void {
