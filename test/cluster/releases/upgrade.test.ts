@@ -5,7 +5,7 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
-import { afterEach, beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
+import { afterEach, beforeAll, beforeEach, describe, expect, onTestFailed, onTestFinished, test } from "vitest";
 import { RedisServer } from "../../../coordinator/redis/server.ts";
 import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
 import { connect as connectToday } from "../../../shared/client/client.ts";
@@ -88,6 +88,7 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
       .split("\n")
       .map((line) => JSON.parse(line) as { readonly status: string });
     expect(answers, err).toHaveLength(COMMANDS.length);
+    onTestFailed(() => console.error(err, out)); // shows why a field is missing
     // The next coordinator has the same port, so this must not keep connections.
     const read = (at: string): Promise<Response> =>
       fetch(`http://127.0.0.1:${ports[3]}${at}`, { headers: { connection: "close" } });
