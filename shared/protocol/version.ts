@@ -2,8 +2,8 @@
 // servers of its own and the previous release, and refuses older ones after their `hello`.
 //
 // A server's `hello` has its revision, a number that each release raises. What the previous release
-// lacks has a `since` in operations.ts, and is refused before it is sent. No other code asks how old
-// a server is.
+// lacks has a `since` in operations.ts, and is refused before it is sent. No other code depends on
+// how old a server is.
 //
 // The protocol version is the encoding, and each side's `hello` has the range that it speaks:
 //
@@ -44,9 +44,12 @@ export function revisionOf({ revision }: Message): number {
 export function refusalIfTooOld(address: string, hello: Message): KvError | undefined {
   const { status, code, role, cluster, leader } = hello;
   if (status === "ok" ? revisionOf(hello) >= REVISION_OLDEST : code !== "UNSUPPORTED_PROTOCOL") return undefined;
-  const text = `${address} runs a version that is too old for this one: stop all servers, and start them with the new version. They keep their data`;
   const next = role !== "leader" && typeof leader === "string" ? { leader } : { final: true };
-  return new KvError("UNSUPPORTED_PROTOCOL", text, { address, cluster, ...next });
+  return new KvError("UNSUPPORTED_PROTOCOL", tooOldText(address), { address, cluster, ...next });
+}
+
+export function tooOldText(address: string): string {
+  return `${address} runs a version that is too old for this one: stop all servers, and start them with the new version. They keep their data`;
 }
 
 /** The refusal of a request that needs a later revision than the coordinator has. */

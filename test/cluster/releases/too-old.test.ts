@@ -1,6 +1,7 @@
 // Every new process refuses the servers of a release before the previous one, and says what to do.
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
+import { openSession } from "../../../shared/client/connection/session.ts";
 import { variants } from "../../support/long.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { soon, until } from "../../support/polling.ts";
@@ -12,6 +13,8 @@ import { buildRelease, hasReleases, PREVIOUS_RELEASE, RELEASES } from "../../sup
 const ADVICE = "too old for this one: stop all servers, and start them with the new version";
 const REFUSAL = { code: "UNSUPPORTED_PROTOCOL", outcome: "failed", message: expect.stringContaining(ADVICE) };
 const TOO_OLD = Object.values(RELEASES).filter((commit) => commit !== PREVIOUS_RELEASE);
+/** Their votes name no incarnation, so a new coordinator is not even elected (N1). */
+const CANNOT_VOTE: readonly string[] = [RELEASES.first, RELEASES.second];
 
 describe.skipIf(!hasReleases()).each(variants([RELEASES.seventh], TOO_OLD, 2))("servers of %s", (commit) => {
   let cluster: ClusterProcess;
@@ -61,8 +64,10 @@ describe.skipIf(!hasReleases()).each(variants([RELEASES.seventh], TOO_OLD, 2))("
     cluster.build = undefined; // ours
     await cluster.startCoordinator();
     await soon(() => expect(cluster.coordinator.said()).toContain(ADVICE));
-    await expect(cluster.call({ op: "get", key: "apple" })).rejects.toMatchObject({ code: "NO_QUORUM" });
-    await soon(async () => expect(JSON.stringify(await cluster.call({ op: "status" }))).toContain(ADVICE));
+    const code = CANNOT_VOTE.includes(commit) ? "NO_LEADER" : "NO_QUORUM";
+    await using session = await openSession(cluster.address, PATIENT);
+    await expect(session.call({ op: "get", key: "apple" })).rejects.toMatchObject({ code });
+    await soon(async () => expect(await session.call({ op: "status" }).then(JSON.stringify, String)).toContain(ADVICE));
 
     await cluster.killCoordinator("first", "SIGTERM");
     await cluster.kill("A", "SIGTERM");
