@@ -34,6 +34,7 @@ import { LocalRedis, portCommand } from "./local-redis.ts";
 import { waitForAdditions } from "./resumed-additions.ts";
 import { Partner } from "./co-supervisor.ts";
 import { preloadHttp, startCoordinator, type StartedCoordinator, waitForRole } from "../start.ts";
+import { waitForSlowVoters } from "./slow-election.ts";
 
 const RETRY_MS = 100;
 const RETRIES_MAX = 50;
@@ -114,6 +115,7 @@ export class LocalCluster {
     const coordinator = await this.#startCoordinator(
       (known ? started : await this.#inCluster(nodes)).map(({ address }) => address),
     );
+    await waitForSlowVoters(coordinator, nodes);
     const served = embedded ? await this.#serveEmbedded(nodes, progress) : await this.#addMissing(nodes);
     const present = started.filter((node) => served.includes(node) || !nodes.includes(node));
     if (count !== undefined) checkRegrowth(count, started, present);

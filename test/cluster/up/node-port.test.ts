@@ -51,3 +51,16 @@ test("the ports are kept, a new node follows them, and nodes move to other ones 
   expect(again.err).toContain(`To use --node-port ${first}, first ./runtime down.`);
   expect(again.out).toBe("k -> v\n");
 });
+
+test("new and moved nodes join, although the first election times out", async () => {
+  const first = await freePortRange(5);
+  const up = [...UP, "--no-http", "--port", String(await freePort())];
+  await runtime([...up, "--nodes", "2", "--node-port", String(first)], { input: "put k v\nexit\n" });
+  const env = { NODE_OPTIONS: `--import=${new URL("slow-vote.mjs", import.meta.url).href}` };
+  const moved = await runtime([...up, "--nodes", "3", "--node-port", String(first + 2), "--detach"], { env });
+  expect(moved).toMatchObject({ status: 0, err: "" });
+  expect(fs.readFileSync(path.join(folder, "data/up/logs/coordinator.log"), "utf8")).toContain('"role":"waiting"');
+  const { out } = await runtime(["shell"], { input: "show\nget k all\n" });
+  expect(nodePorts(out)).toEqual([first + 2, first + 3, first + 4]);
+  expect(out).toContain("k -> v\n");
+});

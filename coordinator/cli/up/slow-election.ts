@@ -1,0 +1,20 @@
+// Waits for a leader if the first election has timed out, as on a slow disk. Without a leader, `up`
+// could neither add its new nodes nor store the addresses of those that have moved.
+
+import { setTimeout as sleep } from "node:timers/promises";
+import type { StartedCoordinator } from "../start.ts";
+import type { LocalNode } from "./local-nodes.ts";
+
+const POLL_MS = 100;
+const WAIT_MS_MAX = 15_000;
+
+/** Returns at once if the election needs the user, or voters other than these running nodes. */
+export async function waitForSlowVoters(coordinator: StartedCoordinator, running: readonly LocalNode[]): Promise<void> {
+  const isSlow = (): boolean => {
+    const change = coordinator.lastChange();
+    if (change?.role !== "waiting" || change.because !== undefined) return false;
+    return change.missing.length === 0 || change.missing.some(({ id }) => running.some((node) => node.id === id));
+  };
+  const until = performance.now() + WAIT_MS_MAX;
+  while (running.length > 0 && isSlow() && performance.now() < until) await sleep(POLL_MS);
+}
