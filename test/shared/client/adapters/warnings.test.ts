@@ -20,6 +20,13 @@ test("Keyv warns of a key that its clear would skip", async () => {
   expect(warned()).toEqual(["KEYV_WITHOUT_NAMESPACE"]);
 });
 
+test("a namespace that Keyv 6 has put into the key causes no warning", async () => {
+  const store = new KeyvStore(kv);
+  expect(store.capabilities).toBeUndefined(); // only Keyv 6 reads this
+  await store.set("weather::oslo", "sunny");
+  expect(warned()).toEqual([]);
+});
+
 test("load warns if it returns a session without methods", async () => {
   const store = Object.assign(new SessionStore(kv), { generate: () => expect.unreachable("no real request") });
   await new Promise((resolve) => store.set("id", { cookie: {} }, resolve));
