@@ -32,17 +32,27 @@ export function linksOf({ text }: Page): string[] {
   return [...markdown, ...html].map(([, target = ""]) => target);
 }
 
-/** The targets of links with `#`: explicit anchors, and those that GitHub makes from headings. */
+/** The targets of links with `#`: explicit anchors, and those of headings. */
 export function anchorsOf({ text }: Page): Set<string> {
-  const anchors = new Set<string>(text.match(/(?<=<a id=")[^"]+/g));
-  for (const [, heading = ""] of text.replace(FENCED, "").matchAll(/^#{1,6} +(.+)$/gm)) {
-    const name = heading
+  return new Set([...(text.match(/(?<=<a id=")[^"]+/g) ?? []), ...headingsOf(text).keys()]);
+}
+
+interface Heading {
+  readonly level: number;
+  readonly title: string;
+}
+
+/** By the anchor that GitHub makes from each. It numbers those of repeated headings. */
+export function headingsOf(text: string): Map<string, Heading> {
+  const anchors = new Map<string, Heading>();
+  for (const [, marks = "", title = ""] of text.replace(FENCED, "").matchAll(/^(#{1,6}) +(.+)$/gm)) {
+    const name = title
       .toLowerCase()
       .replace(/[^\p{L}\p{N}\s_-]/gu, "")
       .replaceAll(" ", "-");
     let anchor = name;
     for (let count = 1; anchors.has(anchor); count++) anchor = `${name}-${count}`;
-    anchors.add(anchor);
+    anchors.set(anchor, { level: marks.length, title });
   }
   return anchors;
 }

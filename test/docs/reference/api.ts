@@ -4,6 +4,7 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { PACKAGES } from "../../clients/packages.ts";
+import { headingsOf } from "../markdown.ts";
 import { ROOT } from "../terminal.ts";
 
 const TOOLS = path.join(PACKAGES, "..", "reference");
@@ -48,20 +49,13 @@ function withoutRepetitions(page: string): string {
   return REPETITIONS.reduce((text, section) => text.replace(section, ""), page);
 }
 
-/** Begins the page with links to its entries. GitHub numbers the anchors of repeated headings. */
+/** Begins the page with links to its entries. */
 function withContents(page: string): string {
-  const uses = new Map<string, number>();
   const sections = new Map<string, string[]>();
   let links: string[] = [];
-  for (const [, level, title = ""] of page.matchAll(/^(#+) (.+)$/gm)) {
-    const slug = title
-      .toLowerCase()
-      .replace(/[^\w -]/g, "")
-      .replaceAll(" ", "-");
-    const used = uses.get(slug) ?? 0;
-    uses.set(slug, used + 1);
-    if (level === "##") sections.set(title, (links = []));
-    if (level === "###") links.push(`[${title}](#${used === 0 ? slug : `${slug}-${used}`})`);
+  for (const [anchor, { level, title }] of headingsOf(page)) {
+    if (level === 2) sections.set(title, (links = []));
+    if (level === 3) links.push(`[${title}](#${anchor})`);
   }
   const filled = [...sections].filter(([, entries]) => entries.length > 0);
   const lines = filled.map(([title, entries]) => `- **${title}:** ${entries.join(", ")}\n`);
