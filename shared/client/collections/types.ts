@@ -270,6 +270,10 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
 
   /**
    * Updates the record with these values in a unique index, or else inserts one, atomically.
+   *
+   * ```ts
+   * await users.upsert("email", { email }, { insert: { email, name }, update: { name } });
+   * ```
    * @returns the new record
    * @throws KvError BAD_REQUEST if `insert` lacks those values, or as `insert` and `update` do
    */
