@@ -96,7 +96,6 @@ export class ReplacedDisks {
     world.crashNode(address);
     world.rejoining.delete(address);
     if (!node.disk.isCopy && node.disk.position > 0) this.#shelf.set(node.disk, address);
-    world.takeOut(node.disk);
     if (disk) node.disk = disk;
     else node.wipe();
     this.#shelf.delete(node.disk);
