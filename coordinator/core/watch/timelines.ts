@@ -53,12 +53,16 @@ export function coversLostWrites({ timelines = [] }: ClusterState, { version: [e
   );
 }
 
-/**
- * False if there is no evidence: the cursor has no timeline, or is older than all that are kept.
- */
-export function isOnLostTimeline(state: ClusterState, { version: [epoch], timeline }: Cursor): boolean {
-  const [oldest = 0] = state.timelines?.at(-TIMELINES_MAX) ?? [];
-  return timeline !== undefined && epoch >= oldest && timeline !== timelineOf(state, epoch);
+/** Whether the cursor is older than all timelines that are kept, so that none can vouch for it. */
+export function isForgotten({ timelines = [] }: ClusterState, { version: [epoch] }: Cursor): boolean {
+  const [oldest = 0] = timelines.at(-TIMELINES_MAX) ?? [];
+  return epoch < oldest;
+}
+
+/** False if there is no evidence: the cursor has no timeline, or that is forgotten. */
+export function isOnLostTimeline(state: ClusterState, cursor: Cursor): boolean {
+  if (cursor.timeline === undefined || isForgotten(state, cursor)) return false;
+  return cursor.timeline !== timelineOf(state, cursor.version[0]);
 }
 
 /**

@@ -27,7 +27,7 @@ import { canReceive, type Line, Outlet, sendTo, SINGLE, type WatchClients, type 
 import { PrefixIndex } from "./prefix-index.ts";
 import { type Use, WatchQuota } from "./quota.ts";
 import { withSiblings } from "./siblings.ts";
-import { coversLostWrites, historyOf, isOnLostTimeline } from "./timelines.ts";
+import { coversLostWrites, historyOf, isForgotten, isOnLostTimeline } from "./timelines.ts";
 
 /**
  * After a round with more than a few changes, the next ones are batched, for 1 ms longer per ten
@@ -271,7 +271,10 @@ export class Watches {
     if (cursor.version[0] > epoch.number) return { state: "ahead", since: undefined, isRewound: true };
     if (isOnLostTimeline(state, cursor) || coversLostWrites(state, cursor))
       return { state: "new", since: undefined, isRewound: true }; // W7, W12
-    return { state: "new", since: cursor.version, isRewound: false };
+    // W7: a follower can always list again, whereas a reset ends a watch with `since`.
+    const isFollower = request.op === "watch" && request.follower !== undefined;
+    const isDoubtful = isFollower && isForgotten(state, cursor);
+    return { state: "new", since: isDoubtful ? undefined : cursor.version, isRewound: false };
   }
 
   // The states of a watcher.

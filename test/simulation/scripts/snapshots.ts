@@ -1,4 +1,4 @@
-// Scripted scenarios for an only copy that goes back to a snapshot of its disk, or does not (W12).
+// Scripted scenarios for an only copy that goes back to a disk snapshot, or does not (W7, W12).
 import { equal, ZERO } from "../../../shared/model/record.ts";
 import { resumeFields, withHistory } from "../../../shared/protocol/cursor.ts";
 import type { Message } from "../world/network.ts";
@@ -24,8 +24,9 @@ function lastCursor(lines: readonly Message[]): string {
   return withHistory(String(line["cursor"]), line);
 }
 
-function resume(cluster: ScriptedCluster, cursor: string): "reset" | "resumed" {
-  return watch(cluster, resumeFields(cursor)).some(({ reset }) => reset === true) ? "reset" : "resumed";
+function resume(cluster: ScriptedCluster, cursor: string, fields: object = {}): "reset" | "resumed" {
+  const lines = watch(cluster, { ...resumeFields(cursor), ...fields });
+  return lines.some(({ reset }) => reset === true) ? "reset" : "resumed";
 }
 
 function restart(cluster: ScriptedCluster, disk = cluster.node(A).disk): void {
@@ -52,6 +53,35 @@ export const SNAPSHOT_SCRIPTS: Scripts = {
     },
     withRule: ["resumed", "reset"],
     withoutRule: ["resumed", "resumed"],
+  },
+
+  // The elections after a rollback push its evidence out of the cluster state.
+  "W7-forgotten": {
+    members: 1,
+    alone: true,
+    run(cluster) {
+      const { world } = cluster;
+      const follower = { follower: "nightly" };
+      const snapshot = cluster.node(A).disk.copy();
+      cluster.put("lost");
+      const lost = lastCursor(watch(cluster));
+      restart(cluster, snapshot);
+      cluster.put("kept");
+      restart(cluster);
+      const oldestKnown = lastCursor(watch(cluster));
+      for (let opens = 1; opens < 100; opens++) {
+        world.crashCoordinator();
+        world.startCoordinator();
+        world.runUntil(() => world.leader !== undefined);
+      }
+      return {
+        follower: resume(cluster, lost, follower),
+        recentFollower: resume(cluster, oldestKnown, follower),
+        watch: resume(cluster, lost),
+      };
+    },
+    withRule: { follower: "reset", recentFollower: "resumed", watch: "resumed" },
+    withoutRule: { follower: "resumed", recentFollower: "resumed", watch: "resumed" },
   },
 
   // The cursor's version is above the last write, and then below the last commit.

@@ -317,6 +317,7 @@ export const CORE: Table = {
     ["W3-orphan", "writtenAs: <<write.version>>", "originOf(write)"],
     ["W3-now", "this.leader.hasRecovered", "true"],
     ["W7", "isOnLostTimeline(state, cursor)", "false"],
+    ["W7-forgotten", "isForgotten(state, cursor)", "false"],
     ["W12", "coversLostWrites(state, cursor)", "false"],
     [
       "W12-newest",
