@@ -99,10 +99,9 @@ export function* migrate(
 
 /**
  * M6: makes stale copies the only members of slots whose members are all given up. Nothing is
- * copied or compared.
- * @param committed Called before operations resume.
+ * copied or compared. After the commit the slots stay held, and the next epoch installs them (M9).
  */
-export function* rollBack(migration: Migration, committed: () => void): Coroutine<MigrationResult> {
+export function* rollBack(migration: Migration): Coroutine<MigrationResult> {
   const { epoch, changes, stamp } = migration;
   if (isHeld(migration)) return HELD;
   const holders = byNode(changes, ({ added }) => added);
@@ -120,12 +119,7 @@ export function* rollBack(migration: Migration, committed: () => void): Coroutin
     return { type: "aborted", reason: error.message };
   }
   for (const { slot } of changes) epoch.slot(slot).seal(stamp);
-  if (!(yield* commit(migration))) return { type: "ended" };
-  const installed = run(install(migration, new Set()));
-  committed();
-  for (const { slot } of changes) epoch.slot(slot).reopen();
-  yield* wait(installed);
-  return { type: "committed" };
+  return { type: (yield* commit(migration)) ? "committed" : "ended" };
 }
 
 function* sealAndReconcile(part: Migration): Coroutine<number> {

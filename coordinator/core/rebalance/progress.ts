@@ -6,6 +6,8 @@ import type { OperationChange, OperationPhase, OperationStatus } from "../../../
 import type { NodeId } from "../../../shared/model/record.ts";
 import { Retries } from "./retries.ts";
 
+export type NamedOperation = Pick<TopologyOperation, "id" | "change">;
+
 /** What an operation has moved so far. The next leader starts counting again. */
 export class OperationProgress {
   phase: OperationPhase = "queued";
@@ -42,7 +44,7 @@ export class OperationProgress {
     this.#endedAt = now;
   }
 
-  status({ id, change }: Pick<TopologyOperation, "id" | "change">, now: number): OperationStatus {
+  status({ id, change }: NamedOperation, now: number): OperationStatus {
     const holdMs = this.#holdPercentiles();
     const notes = [...this.notes, ...(this.waitingBecause === undefined ? [] : [this.waitingBecause])];
     return {

@@ -16,7 +16,7 @@ import type { Voters } from "../election/voters.ts";
 import type { Leader } from "../leader.ts";
 import { noSuchNode } from "../rebalance/change.ts";
 import { OperationProgress } from "../rebalance/progress.ts";
-import type { ProgressListener } from "../rebalance/topology.ts";
+import type { ProgressListener } from "../rebalance/reports.ts";
 import { rejoin } from "./rejoin.ts";
 import type { Links } from "../replicas/links.ts";
 import type { ClientNumber } from "../sequencer/operation.ts";
@@ -139,10 +139,7 @@ export class TopologyRequests {
     const added = memberOf(leader.state, node)?.incarnation;
     const hasLostDisk = added !== undefined && added !== (request.incarnation ?? added);
     if (running && !hasLostDisk) {
-      const listener = this.#listener(requester);
-      leader.topology.watch(running.id, listener);
-      const status = leader.topology.operations().find(({ operation }) => operation === running.id);
-      if (status) listener(status, { done: false });
+      leader.topology.watch(running, this.#listener(requester));
       return undefined;
     }
     const found = yield* rejoin(this.#host, leader, request);

@@ -18,6 +18,7 @@ import { PURGE_SCRIPTS } from "./purges.ts";
 import { RECOVERY_SCRIPTS } from "./recovery.ts";
 import { SCAN_SCRIPTS } from "./scans.ts";
 import { RETRY_SCRIPTS } from "./retries.ts";
+import { ROLLBACK_SCRIPTS } from "./rollbacks.ts";
 import type { Scripts } from "./script.ts";
 import { SNAPSHOT_SCRIPTS } from "./snapshots.ts";
 import { STALE_COPY_SCRIPTS } from "./stale-copies.ts";
@@ -44,6 +45,7 @@ export const SCRIPTS: Scripts = {
   ...ALONE_SCRIPTS,
   ...MOVE_SCRIPTS,
   ...STALE_COPY_SCRIPTS,
+  ...ROLLBACK_SCRIPTS,
   ...PURGE_SCRIPTS,
   ...TRANSACTION_SCRIPTS,
   ...RECOVERY_SCRIPTS,

@@ -1,7 +1,7 @@
 // Scripted scenarios for slots that are down to one copy, and a stale one (M6).
 import { damage, restartWithDamagedLog } from "../scenarios/damage.ts";
 import { readerAt } from "./direct-reads.ts";
-import { A, B, KEY, type Script, type ScriptedCluster, type Scripts, step, writes } from "./script.ts";
+import { A, B, KEY, type Script, type ScriptedCluster, type Scripts, step } from "./script.ts";
 
 export const FORCE_A = { op: "removenode", node: "A", force: true };
 
@@ -110,23 +110,6 @@ export const STALE_COPY_SCRIPTS: Scripts = {
     },
     withRule: ["refused"],
     withoutRule: ["old"],
-  },
-
-  // B has a confirmed transaction only in its journals.
-  "M6-journal": {
-    members: 2,
-    run(cluster) {
-      cluster.put("old");
-      const end = cluster.drop(writes({ to: [B], key: KEY }));
-      cluster.must({ op: "atomic", changes: [KEY, "pear"].map((key) => ({ op: "put", key, value: "new" })) });
-      leaveOutB(cluster);
-      end();
-      loseA(cluster);
-      cluster.must(FORCE_A);
-      return cluster.get();
-    },
-    withRule: "new",
-    withoutRule: "old",
   },
 
   // B returns when the cluster wants only one copy, and no move empties it.

@@ -86,6 +86,7 @@ export const CORE: Table = {
   // Leadership and requests.
   "coordinator/core/coordinator.ts": [
     ["A4", "this.#router.tableChanged(this.#appTable)", "undefined"],
+    ["M9-result", "keepOnly(<<won.state.operations>>)", "[]"],
     ["C8-retired", "latest: <<this.#leader>> &&", "leading"],
   ],
   "coordinator/core/requests/router.ts": [
@@ -274,7 +275,6 @@ export const CORE: Table = {
     ["W4-slow", "epoch.doubts.versions.began()", "undefined"],
     ["M6-undo", "!epoch.peers.isCovered(epoch.slot(slot))", "false"],
     ["M6-returned", "!intact.has(slot)", "false"],
-    ["M6-journal", "committed()", "undefined"],
   ],
   "coordinator/core/replicas/peers.ts": [["M6", "!this.isCovered(placed)", "false"]],
   "coordinator/core/rebalance/stale-copies.ts": [
@@ -283,6 +283,11 @@ export const CORE: Table = {
     ["M6-space", "peer.staleSlots.size > 0", "false"],
   ],
   "coordinator/core/rebalance/topology.ts": [
+    ...["M9", "M9-journal"].map((rule): Mutant => [
+      rule,
+      "epoch.leading.startNewEpoch()",
+      "moves.forEach(({ slot, members: [id] }) => (epoch.peers.syncRoles(epoch.peers.get(id)), epoch.slot(slot).reopen()))",
+    ]),
     ["V8-replace", "if (<<isInherited>>)", "false"],
     [
       "M7-voters",
