@@ -90,8 +90,8 @@ export function recoveredState({ state, voters, epoch }: Recovery, owner: OwnerI
     return voter ? { ...member, address: voter.address } : member;
   };
   const members = state.members.map(located);
-  // Writes may be lost, so watchers have to resynchronize (W4).
-  return { ...state, leader: { ...state.leader, owner }, voters, members, purged: [epoch, 0] };
+  // Writes may be lost, so watchers have to resynchronize (W4), and retries end unknown (C20).
+  return { ...state, leader: { ...state.leader, owner }, voters, members, purged: [epoch, 0], lostBefore: [epoch, 0] };
 }
 
 /** Whether two plans are the same, so that only the plan that the user confirmed is executed. */

@@ -12,7 +12,7 @@
 // Steps 2 to 5 usually take milliseconds. Until the commit everything can be undone, and then the
 // old members keep the slot. `cutOver` and `undo` release the held slots.
 
-import { assertState, type ClusterState, encodeState } from "../../../shared/model/cluster-state.ts";
+import { assertState, type ClusterState, encodeState, sealQuorum } from "../../../shared/model/cluster-state.ts";
 import { all, type Coroutine, type Future, run, wait } from "../coroutine.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { Epoch } from "../epoch.ts";
@@ -172,7 +172,9 @@ function* commit({ epoch, changes, stamp, rewrites, applyPlacements }: Migration
   // If copies are given up, keys may be gone without a delete. Watchers have to resynchronize (W4).
   const losesCopies = changes.some(({ slot, old }) => old.length < epoch.slot(slot).members.length);
   const purged = losesCopies ? epoch.nextVersion() : undefined;
-  const change = purged ? (state: ClusterState) => ({ ...applyPlacements(state), purged }) : applyPlacements;
+  const losesWrites = changes.some(({ slot, old }) => old.length < sealQuorum(epoch.slot(slot).members.length));
+  const losses = purged && { purged, ...(losesWrites && { lostBefore: purged }) }; // C20
+  const change = losses ? (state: ClusterState) => ({ ...applyPlacements(state), ...losses }) : applyPlacements;
   // No cursor may pass that version before the state has it, however long the voters take.
   const unsettled = purged && epoch.doubts.versions.began();
   if (!(yield* epoch.propose(change))) return false;

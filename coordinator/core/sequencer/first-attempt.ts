@@ -20,8 +20,8 @@ import { failed, type WriteOperation, type WriteOutcome } from "./operation.ts";
 
 type Retry = WriteOperation & { readonly earliest: Version };
 type Searched = Pick<Retry, "key" | "operation" | "earliest" | "update">;
-type Searcher = Pick<Epoch, "takeover" | "time"> & { readonly state: Purges };
-type Purges = Pick<ClusterState, "purged" | "purgedIn">;
+type Searcher = Pick<Epoch, "takeover" | "time"> & { readonly state: Forgotten };
+type Forgotten = Pick<ClusterState, "purged" | "purgedIn" | "lostBefore">;
 
 /** @param operation The first attempt has the same operation id. */
 export function isRetry(operation: object): operation is Retry {
@@ -63,6 +63,24 @@ export function earliestOf(
 }
 
 /**
+ * Refuses a retry if no value here can prove anything about its first attempt.
+ * @throws KvError TIMEOUT
+ */
+export function checkTraceable(epoch: Epoch, { firstEpoch, firstAfter }: RetryFields): void {
+  if (firstEpoch === undefined && firstAfter === undefined) return;
+  // C8: every value here would look older than the first attempt, which a later leader may apply.
+  if ((firstEpoch ?? 0) > epoch.number)
+    throw new KvError("TIMEOUT", "the first attempt went to a newer leader, so it is unknown whether it was applied");
+  if (mayBeLost(epoch.state, parsePair(firstAfter ?? "") ?? [firstEpoch ?? 0, 0]))
+    throw new KvError("TIMEOUT", "the cluster went back to older data, so it is unknown whether the write was applied");
+}
+
+/** C20: whether a write from this version on may have been applied, and then lost, also in part. */
+function mayBeLost({ lostBefore = ZERO }: Forgotten, version: Version): boolean {
+  return compare(version, lostBefore) < 0;
+}
+
+/**
  * Whether the key has such an old value that neither the first attempt nor a later write of its
  * client can have changed it.
  */
@@ -71,6 +89,7 @@ export function isOlder(
   { key, operation, earliest }: Omit<Searched, "update">,
   found: ReadResult,
 ): boolean {
+  if (mayBeLost(state, earliest)) return false; // it has waited for the move that gave copies up
   const before = takeover.originFor(operation, key) ?? originOf(found);
   return compare(before, earliest) < 0 && !(isZero(before) && mayBePurged(state, earliest));
 }
@@ -80,7 +99,7 @@ export function isOlder(
  * period outlasts every retry, but a later leader knows the age of that tombstone only from the
  * cluster's time, which can jump.
  */
-function mayBePurged({ purged = ZERO, purgedIn = 0 }: Purges, earliest: Version): boolean {
+function mayBePurged({ purged = ZERO, purgedIn = 0 }: Forgotten, earliest: Version): boolean {
   return earliest[0] < purgedIn && compare(earliest, purged) <= 0;
 }
 

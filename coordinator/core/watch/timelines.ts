@@ -79,6 +79,7 @@ export function* expireCursors(epoch: Epoch, { incarnation }: Member, times: num
   yield* epoch.propose((state) => ({
     ...state,
     purged: [epoch.number + 1, 0],
+    lostBefore: [epoch.number + 1, 0], // C20
     members: state.members.map((member) => (isUnrecorded(member) ? { ...member, oldDataAccepted: times } : member)),
   }));
   if (epoch.active()) epoch.leading.startNewEpoch();

@@ -33,7 +33,7 @@ export type Finding = { readonly version: string; readonly id: number } | "absen
 export async function lookUp(store: StreamStore, lost: LostCommit, timeoutMs: number): Promise<Finding> {
   const { id, stream, count, after } = lost;
   const options = { consistency: "quorum", timeoutMs } as const;
-  await barrier(store, stream, timeoutMs);
+  await barrier(store, lost, timeoutMs);
   let lastId = headOf(stream, await store.client.get(headKey(stream), options));
   for await (const entry of chunksFrom(store, stream, lastId, timeoutMs)) {
     const { key, version } = entry;
@@ -48,10 +48,14 @@ export async function lookUp(store: StreamStore, lost: LostCommit, timeoutMs: nu
   return "unclear";
 }
 
-/** It does not matter whether the check holds. */
-async function barrier(store: StreamStore, stream: string, timeoutMs: number): Promise<void> {
+/**
+ * It does not matter whether the check holds. With `firstAfter`, the leader refuses it if the
+ * commit may precede a rollback, because an older chunk then proves nothing (C20).
+ */
+async function barrier(store: StreamStore, { stream, after }: LostCommit, timeoutMs: number): Promise<void> {
   const checks = [{ key: headKey(stream), version: null }];
-  await attempt(store.commit({ checks, changes: [], operation: undefined }, { timeoutMs }));
+  const request = { checks, changes: [], operation: undefined, ...(after !== "" && { firstAfter: after }) };
+  await attempt(store.commit(request, { timeoutMs }));
 }
 
 /** The chunks up to an id, newest first. */

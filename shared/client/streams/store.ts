@@ -35,7 +35,7 @@ export interface StreamStore {
    * @param request Its `operation` is unique, or undefined if it has no changes.
    */
   commit(
-    request: AtomicRequest & { readonly operation: string | undefined },
+    request: AtomicRequest & { readonly operation: string | undefined; readonly firstAfter?: string },
     options: CommitOptions & { readonly doubt?: Doubt },
   ): Promise<WriteAnswer>;
   /** Its changes come with their siblings (W11). */

@@ -33,6 +33,12 @@ export async function withClient(
   }
 }
 
+/** From its next commit on, nothing reaches the client. @returns a function that ends this */
+export function loseAnswers(cluster: ScriptedCluster): () => void {
+  let hasCommitted = false;
+  return cluster.drop(({ to, message }) => (hasCommitted ||= message["op"] === "atomic") && to === CLIENT);
+}
+
 export function failure(error: unknown): string {
   if (error instanceof KvError) return "failed";
   throw error;

@@ -7,7 +7,7 @@ import { sleep } from "../workloads/application.ts";
 import { asResult } from "../workloads/collections/library-calls.ts";
 import { type Instance, instanceOf, type Issues, NAME, schemaOf } from "../workloads/collections/releases.ts";
 import { allowStalls, stall } from "../workloads/collections/stalls.ts";
-import { CLIENT, outcomeOf, withClient } from "./client-library.ts";
+import { loseAnswers, outcomeOf, withClient } from "./client-library.ts";
 import type { Script, ScriptedCluster, Scripts } from "./script.ts";
 
 const ANN = { owner: "ann" };
@@ -61,12 +61,6 @@ function overtakenLoad(first: Fields, second: Fields): Script["run"] {
 function reportOf(error: unknown): unknown[] {
   const { inserted, storedIds, unknownIds } = asResult(error).details;
   return [inserted, storedIds, unknownIds];
-}
-
-/** From its next commit on, nothing reaches the client. @returns a function that ends this */
-function loseAnswers(cluster: ScriptedCluster): () => void {
-  let hasCommitted = false;
-  return cluster.drop(({ to, message }) => (hasCommitted ||= message["op"] === "atomic") && to === CLIENT);
 }
 
 /** The new release builds its indexes again before a `prune` deletes their old entries. */

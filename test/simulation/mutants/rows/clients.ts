@@ -54,7 +54,10 @@ export const CLIENTS: Table = {
     ["S3", 'if (found === "absent")', "return undefined;"],
     ["S3-deleted", "if (!shouldResend())", "return undefined;"],
   ],
-  "shared/client/streams/look-up.ts": [["S3-barrier", "await <<barrier(store, stream, timeoutMs)>>", "undefined"]],
+  "shared/client/streams/look-up.ts": [
+    ["S3-barrier", "await <<barrier(store, lost, timeoutMs)>>", "undefined"],
+    ["C20-stream", 'after !== ""', "false"],
+  ],
   "shared/client/streams/delete.ts": [
     ["S2-slow", "this.#lockMs *= <<2>>", "1"],
     ["S7", "const checks = <<[{ key: head, version: entry?.version ?? null }]>>", "[]"],

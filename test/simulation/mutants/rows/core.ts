@@ -128,7 +128,6 @@ export const CORE: Table = {
     ["C8-standby", "state: <<hasForeignEpoch>>", "false"],
     ["C14", 'sibling.state = "stale"', "undefined"],
   ],
-  "coordinator/core/requests/data.ts": [["C8-older", "firstEpoch > epoch.number", "false"]],
   "coordinator/core/requests/transit-time.ts": [["C15", "const difference =", "return 0;"]],
 
   // Reads and writes of single keys.
@@ -140,6 +139,10 @@ export const CORE: Table = {
   ],
   "coordinator/core/sequencer/first-attempt.ts": [
     ["C8", "isOlder(epoch, retry, found)", "true"],
+    ["C8-older", "(firstEpoch ?? 0) > epoch.number", "false"],
+    ["C20", "compare(version, lostBefore) < 0", "false"],
+    ["C20-accepted", "compare(version, lostBefore) < 0", "false"],
+    ["C20-waiting", "mayBeLost(state, earliest)", "false"],
     ["C8-purged", "&& <<mayBePurged(state, earliest)>>", "false"],
     ["C8-late", "earliest: <<ZERO>>", "[Infinity, 0]"],
     ["C8-after", "const text =", "if (origin[0] === retry.earliest[0]) return undefined;"],
