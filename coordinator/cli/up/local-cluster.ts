@@ -442,7 +442,10 @@ export class LocalCluster {
       await retryTransient(request, RETRIES);
       if (lostData) this.#warn(`Node ${id} has lost its data. It is copied from the other nodes; see \`ops\`.`);
     } catch (error) {
-      if (!(error instanceof KvError) || error.code !== "NODE_EXISTS") throw error;
+      if (!(error instanceof KvError)) throw error;
+      // M10: the operator needs a running cluster to give up lost copies.
+      const isLeftEmpty = lostData && (error.code === "NO_QUORUM" || error.code === "CANCELLED");
+      if (error.code !== "NODE_EXISTS" && !isLeftEmpty) throw error;
       this.#warn(error.message);
     }
   }

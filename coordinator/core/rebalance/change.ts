@@ -171,6 +171,18 @@ export function settledMembers({ members, operations }: ClusterState): ClusterSt
   );
 }
 
+/**
+ * Queues a change, under the id `nextOperation`. One that a user asked for goes before those that
+ * the leader started by itself, but not before the running one.
+ */
+export function withOperation(state: ClusterState, change: OperationChange): ClusterState {
+  const { operations, nextOperation } = state;
+  const operation: TopologyOperation = { id: String(nextOperation), change, begun: false, slotsTotal: 0 };
+  const waiting = operations.findIndex((other, index) => index > 0 && isAutomatic(other.change) && !other.begun);
+  const place = isAutomatic(change) || waiting < 0 ? operations.length : waiting;
+  return { ...state, nextOperation: nextOperation + 1, operations: operations.toSpliced(place, 0, operation) };
+}
+
 export function withoutOperation(state: ClusterState, id: string): ClusterState {
   return { ...state, operations: state.operations.filter((operation) => operation.id !== id) };
 }

@@ -1,5 +1,6 @@
 // Tracks the progress of a topology operation, and formats it for operators.
 
+import type { KvError } from "../../../shared/errors.ts";
 import type { TopologyOperation } from "../../../shared/model/cluster-state.ts";
 import { withOldNames } from "../../../shared/metrics/deprecated-names.ts";
 import type { OperationChange, OperationPhase, OperationStatus } from "../../../shared/protocol/client-messages.ts";
@@ -18,6 +19,8 @@ export class OperationProgress {
   bytesMoved = 0;
   waitingBecause: string | undefined;
   cancelled = false;
+  /** Why the leader itself has cancelled it (M10). */
+  needlessBecause: KvError | undefined;
   /** Nodes that have to come back, or be replaced, before it can end. */
   waitsFor: ReadonlySet<NodeId> = new Set();
   /** Whether slots stay where they are, because they have too few copies left. */

@@ -5,7 +5,7 @@
 //     of its data, and is refused.
 //   - That data is an old copy: the node is ordered to start empty, and asks again.
 //   - It has no data, and the member with its id does not answer: that member has lost its disk. It
-//     is removed, and the node is added again.
+//     is removed, and the node is added again (rebalance/lost-disk.ts).
 //   - Otherwise it is a new node.
 //
 // The coordinator verifies the node's identity itself, so that no request can change the address of

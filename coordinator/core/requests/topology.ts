@@ -15,6 +15,7 @@ import { confirmSuccessor } from "../election/handover.ts";
 import type { Voters } from "../election/voters.ts";
 import type { Leader } from "../leader.ts";
 import { noSuchNode } from "../rebalance/change.ts";
+import { checkRejoin, rejoinOf } from "../rebalance/lost-disk.ts";
 import { OperationProgress } from "../rebalance/progress.ts";
 import type { ProgressListener } from "../rebalance/reports.ts";
 import { rejoin } from "./rejoin.ts";
@@ -144,29 +145,41 @@ export class TopologyRequests {
     }
     const found = yield* rejoin(this.#host, leader, request);
     if (found instanceof KvError) return found;
+    if (!leader.epoch.active()) return this.#host.notLeading();
     if (found === "new") return yield* this.#request(requester, change);
-    if (found === "lostDisk") return yield* this.#replace(requester, leader, change);
-    this.#doneAlready(requester, change);
+    // M10: the node is in the cluster only when its rejoin has ended, so it then asks again.
+    const askAgain = (): void => this.#refuseIfFailed(requester, this.#join(requester, request));
+    if (found === "lostDisk") return yield* this.#replace(requester, leader, change, askAgain);
+    const removal = rejoinOf(leader.state, node);
+    if (removal) leader.topology.watch(removal, this.#listener(requester, askAgain));
+    else this.#doneAlready(requester, change);
     return undefined;
   }
 
   /** The node has lost its disk. Removes the old member, then adds the node as a new one. */
-  *#replace(requester: Requester, leader: Leader, change: AddNode): Coroutine<KvError | undefined> {
-    const { node } = change;
-    const removed: ProgressListener = (progress, { done, error }) => {
-      if (!done) this.#replies.answer(requester.client, requester.id, { ...progress, done: false });
-      else if (error) this.#replies.refuse(requester.client, requester.id, error);
-      else this.#refuseIfFailed(requester, this.#request(requester, change));
-    };
-    const result = yield* leader.topology.request({ op: "removenode", node }, removed);
+  *#replace(
+    requester: Requester,
+    leader: Leader,
+    addition: AddNode,
+    removed: () => void,
+  ): Coroutine<KvError | undefined> {
+    const { node } = addition;
+    const refusal = checkRejoin(leader.epoch, node);
+    if (refusal) return refusal;
+    const listener = this.#listener(requester, (error) =>
+      error ? this.#replies.refuse(requester.client, requester.id, error) : removed(),
+    );
+    const result = yield* leader.topology.request({ op: "removenode", node, addition }, listener);
     return result instanceof KvError ? result : undefined;
   }
 
-  #listener({ client, id }: Requester): ProgressListener {
+  /** @param ended Is called in place of the last answer. */
+  #listener({ client, id }: Requester, ended?: (error: KvError | undefined) => void): ProgressListener {
     const listeners = this.#listeners.get(client) ?? new Set();
     const listener: ProgressListener = (progress, { done, error }) => {
       if (done) listeners.delete(listener);
-      if (error) this.#replies.refuse(client, id, error);
+      if (done && ended) ended(error);
+      else if (error) this.#replies.refuse(client, id, error);
       else this.#replies.answer(client, id, { ...progress, done });
     };
     this.#listeners.set(client, listeners.add(listener));

@@ -74,3 +74,17 @@ export function wrongAddress({ leader, nodes }: World): string | undefined {
   }
   return undefined;
 }
+
+/**
+ * M10: a node that has joined stays a member while it has that disk.
+ * @param removed The nodes that an operator has asked to remove.
+ */
+export function droppedNode({ leader, nodes, joined }: World, removed: ReadonlySet<unknown>): string | undefined {
+  const members = leader?.core?.state?.members;
+  for (const { disk } of nodes.values()) {
+    const { id } = disk.control.identity;
+    if (joined.has(disk) && !removed.has(id) && members?.every((member) => member.id !== id) === true)
+      return `M10: ${id} has joined, and is no member, although no operator has removed it`;
+  }
+  return undefined;
+}

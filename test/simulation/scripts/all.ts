@@ -16,6 +16,7 @@ import { MOVE_SCRIPTS } from "./moves.ts";
 import { PUBSUB_SCRIPTS } from "./pubsub.ts";
 import { PURGE_SCRIPTS } from "./purges.ts";
 import { RECOVERY_SCRIPTS } from "./recovery.ts";
+import { REJOIN_SCRIPTS } from "./rejoins.ts";
 import { SCAN_SCRIPTS } from "./scans.ts";
 import { RETRY_SCRIPTS } from "./retries.ts";
 import { ROLLBACK_SCRIPTS } from "./rollbacks.ts";
@@ -46,6 +47,7 @@ export const SCRIPTS: Scripts = {
   ...MOVE_SCRIPTS,
   ...STALE_COPY_SCRIPTS,
   ...ROLLBACK_SCRIPTS,
+  ...REJOIN_SCRIPTS,
   ...PURGE_SCRIPTS,
   ...TRANSACTION_SCRIPTS,
   ...RECOVERY_SCRIPTS,

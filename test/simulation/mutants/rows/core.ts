@@ -373,7 +373,17 @@ export const CORE: Table = {
     ["V3", "ballot[0] < known.promised", "false"],
   ],
   "coordinator/core/leader.ts": [["V6-replaced", "this.#host.voters.recordAddress(node, address)", "undefined"]],
-  "coordinator/core/requests/topology.ts": [["N1-join", "!hasLostDisk", "true"]],
+  "coordinator/core/requests/topology.ts": [
+    ["N1-join", "!hasLostDisk", "true"],
+    ["M10-member", "rejoinOf(leader.state, node)", "undefined"],
+  ],
+  "coordinator/core/rebalance/lost-disk.ts": [
+    ["M10", "!isSealable(members)", "false"],
+    ["M10-returned", "return <<hasReturned>> ?", "false"],
+    ["M10-sequel", "return withOperation(", 'if (next === "add") return state;'],
+    ["M10-refill", "return withOperation(", 'if (next === "take back") return state;'],
+    ["M10-operator", "removals.length === 0", "true"],
+  ],
   "coordinator/core/requests/rejoin.ts": [
     ["V6-join", "if (<<hasLeft>> ||", "false"],
     ["V6-sender", "if (<<!isSender>>)", "false"],
