@@ -278,6 +278,9 @@ export const PORT_SILENT_MS_MAX = 10_000;
 
 /** Younger tombstones are kept (N9). Clients never retry for so long (C8). */
 export const TOMBSTONE_GC_AFTER_MS = 600_000;
+/** How long a listing can delay their purge (W14), and one with an application's token. */
+export const PURGE_DELAY_MS_MAX = 12 * 3_600_000;
+export const APP_PURGE_DELAY_MS_MAX = 3_600_000;
 
 /**
  * A node that is down for this long is left out of slots whose write quorum needs it. Detecting the

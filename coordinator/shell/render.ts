@@ -60,6 +60,7 @@ function headLines(answer: StatusAnswer, style: Style): readonly string[] {
     ...scrubLines(answer.nodes, style),
     ...answer.nodes.flatMap(repairedLines),
     ...(answer.purgeProblem === undefined ? [] : warningLines("Purge", answer.purgeProblem, style)),
+    ...purgeDelayLines(answer, style),
     ...(answer.sortsKeys === undefined ? [] : [`Keys      ${answer.sortsKeys ? SORTED : NOT_SORTED}`]),
     ...(answer.followers ?? []).map(
       ({ name, behindMs }) =>
@@ -70,6 +71,13 @@ function headLines(answer: StatusAnswer, style: Style): readonly string[] {
     ...(answer.balance === undefined ? [] : [`Balance   ${style.yellow(safeText(answer.balance))}`]),
     ...certificateLines(answer, style),
   ];
+}
+
+function purgeDelayLines({ purgeDelay }: StatusAnswer, style: Style): readonly string[] {
+  if (!purgeDelay) return [];
+  const { by, delayedMs, limitMs } = purgeDelay;
+  const text = `waits for ${escaped(by)} (${durationText(delayedMs)} of at most ${limitMs / 3_600_000} h)`;
+  return warningLines("Purge", text, style);
 }
 
 function leadershipLines(answer: StatusAnswer, style: Style): readonly string[] {

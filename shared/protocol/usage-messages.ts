@@ -41,6 +41,15 @@ export interface PurgeStatus {
   readonly purgeOverdueMs?: number;
   /** A warning that purging has stopped. */
   readonly purgeProblem?: string;
+  readonly purgeDelay?: PurgeDelay;
+}
+
+/** A listing that the purge waits for (W14). */
+export interface PurgeDelay {
+  /** Such as `a backup`. */
+  readonly by: string;
+  readonly delayedMs: number;
+  readonly limitMs: number;
 }
 
 /** A name at the next level below a prefix. */

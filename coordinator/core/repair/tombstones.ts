@@ -11,13 +11,14 @@
 //
 // A member that misses step 3 follows at the next comparison (compare.ts).
 //
-// All slots become due whenever a sample is old enough (version-samples.ts). Anti-entropy compares
-// them in rotation, and hands them to `collect`. A slot stays due until it is purged, or needs no
-// purge.
+// All slots become due whenever a sample is old enough (version-samples.ts), and no listing needs
+// its tombstones (W14). Anti-entropy compares them in rotation, and hands them to `collect`. A slot
+// stays due until it is purged, or needs no purge.
 
 import { all, type Coroutine, type Future, gather, run, sleep, wait } from "../coroutine.ts";
 import { SLOTS } from "../../../shared/limits.ts";
 import type { OpResult } from "../../../shared/protocol/node-messages.ts";
+import type { PurgeDelay } from "../../../shared/protocol/usage-messages.ts";
 import { compare, highest, type Version, ZERO } from "../../../shared/model/record.ts";
 import type { Journals } from "../transactions/journals.ts";
 import { digestsAgree, PendingDigests } from "../rebalance/digests.ts";
@@ -44,16 +45,23 @@ interface Due {
 }
 
 export class TombstoneGc {
+  readonly graceMs: number;
+  /** Set once keys are watched (watch/listings.ts). */
+  delayOf: ((upTo: Version, delayedMs: number) => PurgeDelay | undefined) | undefined;
   readonly #epoch: Epoch;
   readonly #journals: Journals;
   readonly #samples: VersionSamples;
-  /** Tombstones up to this version are old enough. */
+  /** The samples that are old enough, but wait for a listing. The oldest first. */
+  readonly #delayed: { readonly version: Version; readonly sinceRunMs: number }[] = [];
+  #delay: PurgeDelay | undefined;
+  /** Tombstones up to this version may be purged. */
   #upTo: Version = ZERO;
   /** The slots that may have such tombstones. */
   readonly #due = new Map<number, Due>();
   #announcing: Future<boolean> | undefined;
 
   constructor(epoch: Epoch, journals: Journals, graceMs: number) {
+    this.graceMs = graceMs;
     this.#epoch = epoch;
     this.#journals = journals;
     this.#samples = new VersionSamples(epoch, graceMs);
@@ -63,6 +71,11 @@ export class TombstoneGc {
   get overdueMs(): number {
     const [longest] = this.#due.values();
     return longest ? this.#samples.runMs - longest.since : 0;
+  }
+
+  /** The listing that the next purge waits for. */
+  get delay(): PurgeDelay | undefined {
+    return this.#delay;
   }
 
   /** Makes the slots due from time to time, until the leadership ends. */
@@ -77,8 +90,19 @@ export class TombstoneGc {
   #tick(): void {
     this.#samples.tick();
     const { expiredUpTo, runMs } = this.#samples;
-    if (compare(expiredUpTo, this.#upTo) <= 0) return;
-    this.#upTo = expiredUpTo;
+    if (compare(expiredUpTo, this.#delayed.at(-1)?.version ?? this.#upTo) > 0)
+      this.#delayed.push({ version: expiredUpTo, sinceRunMs: runMs });
+    for (const { version, sinceRunMs } of Array.from(this.#delayed)) {
+      this.#delay = this.delayOf?.(version, runMs - sinceRunMs);
+      if (this.#delay) return;
+      this.#delayed.shift();
+      this.#makeDue(version);
+    }
+  }
+
+  #makeDue(upTo: Version): void {
+    const { runMs } = this.#samples;
+    this.#upTo = upTo;
     // Each leader begins at another slot, or short-lived ones would never reach the last.
     const first = Math.floor(this.#epoch.number * GOLDEN_RATIO * SLOTS);
     for (let place = 0; place < SLOTS; place++) {

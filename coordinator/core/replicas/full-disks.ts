@@ -27,6 +27,11 @@ export class FullDisks {
     else this.#full.delete(node);
   }
 
+  /** Whether the node answers, and is down to its reserve. */
+  has(node: NodeId): boolean {
+    return this.#full.has(node) && this.#replicas.status(node) === "up";
+  }
+
   /** Whether a new write must not begin. Journals always may: their transactions were checked. */
   refuses(slot: number, write: Write): boolean {
     return this.#lacksQuorum(slot, write) && !isJournal(write.key);

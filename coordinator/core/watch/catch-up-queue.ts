@@ -8,14 +8,15 @@
 // spread over all slots, because each alone would have the nodes search every slot.
 import { type Coroutine, run, sleep, wait } from "../coroutine.ts";
 import type { KvError } from "../../../shared/errors.ts";
-import { compare, type Version, ZERO } from "../../../shared/model/record.ts";
 import { SetQueue } from "../../../shared/set-queue.ts";
 import type { Leader } from "../leader.ts";
 import { CatchUp, type CatchUpHost, isInOneSlot, slotsOf } from "./catch-up.ts";
 import type { ChangeLines } from "./change-lines.ts";
+import type { Listings } from "./listings.ts";
 import { canReceive, type Outlet, type Range, sendTo, type Watcher } from "./outlet.ts";
 import { Permits } from "./permits.ts";
 import { PrefixIndex } from "./prefix-index.ts";
+import { canResume } from "./timelines.ts";
 
 /** Reads, and listings of one slot, that all catch-ups have in flight. */
 const PERMITS = 256;
@@ -33,11 +34,6 @@ interface Waiting {
   readonly spread: Set<Watcher>;
 }
 
-/** Whether no tombstone newer than this cursor can have been purged (W4). */
-export function canResume({ state }: Leader, since: Version | undefined): boolean {
-  return since !== undefined && compare(since, state.purged ?? ZERO) >= 0;
-}
-
 export class CatchUpQueue {
   readonly #host: CatchUpHost;
   readonly #finished: (watcher: Watcher) => void;
@@ -50,11 +46,17 @@ export class CatchUpQueue {
   #backingOff = 0;
 
   /** @param finished Called when a watcher has got all keys of its catch-up, or gives up. */
-  constructor(leader: Leader, lines: ChangeLines, finished: (watcher: Watcher, error?: KvError) => void) {
+  constructor(
+    leader: Leader,
+    lines: ChangeLines,
+    listings: Listings,
+    finished: (watcher: Watcher, error?: KvError) => void,
+  ) {
     this.#finished = finished;
     this.#host = {
       leader,
       lines,
+      listings,
       permits: new Permits(PERMITS),
       interrupted: (watcher) => this.add(watcher),
       failed: finished,
@@ -154,6 +156,7 @@ export class CatchUpQueue {
       watcher.missed = false;
       watcher.isRewound = false;
     }
+    this.#host.listings.progressed(watchers);
   }
 
   *#catchUp(watchers: readonly Watcher[], ranges: readonly Range[]): Coroutine<void> {

@@ -17,6 +17,7 @@ import { comparePositions, type Position } from "../replicas/listing.ts";
 import { valueGroups } from "../replicas/value-groups.ts";
 import { ownRead, type ReadOutcome } from "../sequencer/operation.ts";
 import type { ChangeLines, KeyState } from "./change-lines.ts";
+import type { Listings } from "./listings.ts";
 import { addTo, type Outlet, type Range, type Rest, sendTo, type Watcher } from "./outlet.ts";
 import type { Permits } from "./permits.ts";
 import { PrefixIndex } from "./prefix-index.ts";
@@ -29,11 +30,14 @@ const PERMIT_BYTES = 128 * 1024;
 const WINDOW_PERMITS = 64;
 /** A one-off backup fails if the slots that are left have not become fewer for so long. */
 const STUCK_MS_MAX = 60_000;
+/** Between two reports of progress, because each touches all watchers. */
+const PROGRESS_MS = 200;
 
 export interface CatchUpHost {
   readonly leader: Leader;
   readonly permits: Permits;
   readonly lines: ChangeLines;
+  readonly listings: Listings;
   /** The watcher has left, and needs another catch-up for its `rest`. */
   readonly interrupted: (watcher: Watcher) => void;
   /** Ends the watch. */
@@ -77,6 +81,7 @@ export class CatchUp {
   #windows = 0;
   /** The fewest slots that a round has left, and since when. */
   #stuck = { slots: Infinity, since: 0 };
+  #reportedAt = -Infinity;
 
   /** @param watchers At least one. Either all have a `since`, or none. */
   constructor(host: CatchUpHost, watchers: readonly Watcher[], ranges: readonly Range[]) {
@@ -120,11 +125,24 @@ export class CatchUp {
 
   #checkProgress(): void {
     const { now } = this.#host.leader.epoch.timers;
-    const slots = this.#ranges.reduce((sum, { from, end }) => sum + end - from.slot, 0);
+    const slots = slotsIn(this.#ranges);
     if (slots < this.#stuck.slots) this.#stuck = { slots, since: now };
     if (now - this.#stuck.since < STUCK_MS_MAX) return;
     const text = `slot ${this.#range.from.slot} could not be read for a minute; see \`status\``;
     this.#failOneOffs(new KvError("NO_QUORUM", text, { final: true }));
+  }
+
+  /** W14. It is no progress to repeat slots that keep failing, as when a read is too slow. */
+  #reportProgress(isWindowSent: boolean): void {
+    const { leader, listings } = this.#host;
+    const { now } = leader.epoch.timers;
+    if (now - this.#reportedAt < PROGRESS_MS) return;
+    // A slot that has failed in this window counts twice.
+    const slots = slotsIn(this.#ranges) + slotsIn(this.#later);
+    const isFurther = isWindowSent ? slots <= this.#stuck.slots : slots < this.#stuck.slots;
+    if (!isFurther && !this.#range.changedSince) return;
+    this.#reportedAt = now;
+    listings.progressed(this.watchers);
   }
 
   #refused(slot: number, refusals: ReadonlyMap<NodeId, Refusal>): void {
@@ -189,7 +207,9 @@ export class CatchUp {
       for (const slot of failedSlots) this.#retry(slot === from.slot ? from : { slot });
       const { slot, key } = group.at(-1) as ListedKey;
       this.#advance({ slot, key });
+      this.#reportProgress(false);
     }
+    this.#reportProgress(true);
     this.#advance(window.upTo);
     this.#splitIfWasteful();
   }
@@ -298,6 +318,10 @@ function read({ sequencer }: Leader, listed: ListedKey, timeoutMs: number): Futu
 function within(range: Range, prefix: string): Range {
   const { slot, key = prefix } = range.from;
   return key.startsWith(prefix) ? range : { ...range, from: { slot } };
+}
+
+function slotsIn(ranges: readonly Range[]): number {
+  return ranges.reduce((sum, { from, end }) => sum + end - from.slot, 0);
 }
 
 function lowest(a: Version, b: Version): Version {

@@ -6,7 +6,7 @@
 // need it.
 import type { KvError } from "../../../shared/errors.ts";
 import type { Version } from "../../../shared/model/record.ts";
-import type { WatchAnswer } from "../../../shared/protocol/client-messages.ts";
+import { ONE_OFF_FOLLOWER, type WatchAnswer } from "../../../shared/protocol/client-messages.ts";
 import type { Position } from "../replicas/listing.ts";
 import type { Replies } from "../replies.ts";
 import type { ClientNumber } from "../sequencer/operation.ts";
@@ -70,14 +70,15 @@ export interface OutletRequest {
   readonly kind: "shared" | "single" | "follower";
   /** The same for all shared outlets of one client library, if it has said so. */
   readonly owner?: string | undefined;
-  /** See `ONE_OFF_FOLLOWER`. */
-  readonly isOneOff?: boolean;
+  /** Its name, if it is one. */
+  readonly follower?: string | undefined;
 }
 
 export class Outlet {
   readonly client: ClientNumber;
   readonly kind: OutletRequest["kind"];
   readonly owner: string | undefined;
+  readonly follower: string | undefined;
   readonly isOneOff: boolean;
   readonly app: string | undefined;
   /** By number. */
@@ -89,12 +90,13 @@ export class Outlet {
   /** Watchers that have become live, or have ceased to be, since the last cursor. */
   readonly #unreported = new Set<Watcher>();
 
-  constructor({ client, id, kind, owner, isOneOff = false }: OutletRequest, clients: WatchClients, now: number) {
+  constructor({ client, id, kind, owner, follower }: OutletRequest, clients: WatchClients, now: number) {
     this.client = client;
     this.#id = id;
     this.kind = kind;
     this.owner = owner;
-    this.isOneOff = isOneOff;
+    this.follower = follower;
+    this.isOneOff = follower === ONE_OFF_FOLLOWER;
     this.app = clients.appOf(client);
     this.#clients = clients;
     this.beatAt = now;

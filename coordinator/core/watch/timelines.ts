@@ -1,4 +1,4 @@
-// Detects cursors from a history that the cluster has lost (W7, W12).
+// Detects cursors from a history that the cluster has lost (W4, W7, W12).
 //
 // When old data directories are put back, epochs are won a second time, and versions repeat. So
 // each election also records a random name for its epoch, the timeline, and cursors carry it.
@@ -43,6 +43,11 @@ export function historyOf({ state, number, newestStored }: Epoch): CursorHistory
     ...(timeline !== undefined && { timeline }),
     ...(isOnlyCopy(state) && newestStored > 0 && { newest: newestStored }),
   };
+}
+
+/** Whether no tombstone newer than this cursor can have been purged (W4). */
+export function canResume({ state }: Pick<Epoch, "state">, since: Version | undefined): boolean {
+  return since !== undefined && compare(since, state.purged ?? ZERO) >= 0;
 }
 
 /** Whether a later election has found less than was stored when the cursor was issued (W12). */

@@ -1,4 +1,4 @@
-// Serves the change stream: publishes changes of keys to watchers (W1 to W12). Changes of one key
+// Serves the change stream: publishes changes of keys to watchers (W1 to W14). Changes of one key
 // arrive in order, and its latest state is never missed. Intermediate states may be skipped, and
 // the latest may be repeated.
 //
@@ -13,21 +13,22 @@ import { type Coroutine, Future, gather, run, sleep, wait } from "../coroutine.t
 import { KvError } from "../../../shared/errors.ts";
 import { isJournal } from "../../../shared/model/journal.ts";
 import { LEASE_MS } from "../../../shared/limits.ts";
-import { type FollowerStatus, ONE_OFF_FOLLOWER } from "../../../shared/protocol/client-messages.ts";
+import type { FollowerStatus } from "../../../shared/protocol/client-messages.ts";
 import { cursorCluster, formatCursor, parseCursor, withHistory } from "../../../shared/protocol/cursor.ts";
 import type { RequestOf, RequestOfKind } from "../../../shared/protocol/operations.ts";
 import { compare, equal, highest, originOf, utf8Bytes, type Version, ZERO } from "../../../shared/model/record.ts";
 import type { Leader } from "../leader.ts";
 import type { PublishedCommit, StoredWrite } from "../epoch.ts";
 import type { ClientNumber } from "../sequencer/operation.ts";
-import { canResume, CatchUpQueue } from "./catch-up-queue.ts";
+import { CatchUpQueue } from "./catch-up-queue.ts";
 import { ChangeLines, type KeyState } from "./change-lines.ts";
 import { Followers } from "./followers.ts";
+import { Listings } from "./listings.ts";
 import { canReceive, type Line, Outlet, sendTo, SINGLE, type WatchClients, type Watcher } from "./outlet.ts";
 import { PrefixIndex } from "./prefix-index.ts";
 import { type Use, WatchQuota } from "./quota.ts";
 import { withSiblings } from "./siblings.ts";
-import { coversLostWrites, historyOf, isForgotten, isOnLostTimeline } from "./timelines.ts";
+import { canResume, coversLostWrites, historyOf, isForgotten, isOnLostTimeline } from "./timelines.ts";
 
 /**
  * After a round with more than a few changes, the next ones are batched, for 1 ms longer per ten
@@ -51,6 +52,7 @@ export class Watches {
   readonly #quota = new WatchQuota();
   readonly #followers = new Followers();
   readonly #lines: ChangeLines;
+  readonly #listings: Listings;
   readonly #catchUps: CatchUpQueue;
   /** In the order of their beats. */
   readonly #outlets = new Set<Outlet>();
@@ -78,7 +80,9 @@ export class Watches {
     this.leader = leader;
     this.#clients = clients;
     this.#lines = new ChangeLines(leader.epoch);
-    this.#catchUps = new CatchUpQueue(leader, this.#lines, (watcher, error) =>
+    this.#listings = new Listings(leader);
+    leader.antiEntropy.tombstoneGc.delayOf = (upTo, delayedMs) => this.#listings.delayOf(upTo, delayedMs);
+    this.#catchUps = new CatchUpQueue(leader, this.#lines, this.#listings, (watcher, error) =>
       error ? this.#close(watcher.outlet, error) : this.#caughtUp(watcher),
     );
   }
@@ -148,7 +152,7 @@ export class Watches {
     const { now } = this.leader.epoch.timers;
     const start = this.#startOf(request);
     const kind = follower === undefined ? "single" : "follower";
-    const outlet = new Outlet({ client, id, kind, isOneOff: follower === ONE_OFF_FOLLOWER }, this.#clients, now);
+    const outlet = new Outlet({ client, id, kind, follower }, this.#clients, now);
     // No number of watches can stop a backup.
     if (follower === undefined) this.#quota.take(outlet.app, { singles: 1, ...useOf(prefix) });
     else if (!outlet.isOneOff) this.#followers.connected(client, { name: follower, acknowledges }, now);
@@ -233,6 +237,7 @@ export class Watches {
     this.#watchers.delete(prefix, watcher);
     this.#arrivals.delete(watcher);
     this.#catchUps.delete(watcher);
+    this.#listings.delete(watcher);
     watcher.catchUp?.remove(watcher);
     watcher.rest = undefined;
     if (outlet.kind !== "follower") this.#quota.release(outlet.app, useOf(prefix));
@@ -296,6 +301,7 @@ export class Watches {
 
   #goLive(watcher: Watcher): void {
     watcher.state = "live";
+    this.#listings.delete(watcher);
     watcher.outlet.report(watcher);
     this.#sendCursorSoon(watcher.outlet);
   }
@@ -331,7 +337,9 @@ export class Watches {
     if (now - at >= CURSOR_MS) this.#earlier = { versions: [versions[1], this.#sentUpTo], at: now };
     const isNew = !equal(purged ?? ZERO, this.#purged ?? ZERO);
     this.#purged = purged;
-    if (!isNew || canResume(this.leader, versions[0])) return;
+    if (!isNew) return;
+    for (const [{ outlet }, error] of this.#listings.failures()) this.#close(outlet, error); // W14
+    if (canResume(this.leader, versions[0])) return;
     for (const { watchers } of this.#outlets) {
       for (const watcher of watchers.values()) {
         if (watcher.state !== "live") continue;

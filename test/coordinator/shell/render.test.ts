@@ -125,6 +125,10 @@ describe("status", () => {
       "Purge     more than 15 min overdue, so tombstones accumulate on disk. A purge",
       "          needs every replica: start or replace n1",
     ]);
+    const purgeDelay = { by: "a backup", delayedMs: 1_510_000, limitMs: 43_200_000 };
+    expect(statusLines({ ...cluster.status(), purgeDelay }, PLAIN)).toContain(
+      "Purge     waits for a backup (25 min 10 s of at most 12 h)",
+    );
     expect(nodeDetailLines(cluster.status().nodes[1]!, PLAIN)).toEqual(
       expect.arrayContaining(["Tombstones  0", "Table       512.0 MiB of 900.0 GiB in use"]),
     );

@@ -12,6 +12,7 @@ import { FULL_DISK_SCRIPTS } from "./full-disks.ts";
 import { HANDOVER_SCRIPTS } from "./handover.ts";
 import { HEALING_SCRIPTS } from "./healing.ts";
 import { LEADER_SCRIPTS } from "./leader.ts";
+import { LISTING_SCRIPTS } from "./listings.ts";
 import { MOVE_SCRIPTS } from "./moves.ts";
 import { PUBSUB_SCRIPTS } from "./pubsub.ts";
 import { PURGE_SCRIPTS } from "./purges.ts";
@@ -52,6 +53,7 @@ export const SCRIPTS: Scripts = {
   ...TRANSACTION_SCRIPTS,
   ...RECOVERY_SCRIPTS,
   ...WATCH_SCRIPTS,
+  ...LISTING_SCRIPTS,
   ...SNAPSHOT_SCRIPTS,
   ...PUBSUB_SCRIPTS,
   ...APPLICATION_SCRIPTS,

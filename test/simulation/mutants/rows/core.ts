@@ -310,7 +310,10 @@ export const CORE: Table = {
   "coordinator/core/rebalance/spread-zones.ts": [["M8", "change = <<newZones(epoch)>>", "undefined"]],
 
   // Watches.
-  "coordinator/core/watch/catch-up.ts": [["W3-tombstone", "tombstone && <<isAgreed>>", "true"]],
+  "coordinator/core/watch/catch-up.ts": [
+    ["W3-tombstone", "tombstone && <<isAgreed>>", "true"],
+    ["W14-stuck", "!isFurther", "false"],
+  ],
   "coordinator/core/watch/change-lines.ts": [
     [
       "W3",
@@ -318,6 +321,14 @@ export const CORE: Table = {
       "this.#admit(key, { origin, writtenAs }, lostUpTo) || true",
     ],
     ["W4-older", "compare(known.writtenAs, lostUpTo) > 0", "true"],
+  ],
+  "coordinator/core/watch/listings.ts": [
+    ["W14", "const isDiskFull =", "return undefined;"],
+    ["W14-stalled", "if (<<isStalled>> ||", "false"],
+    ["W14-newer", "compare(since, upTo) >= 0", "false"],
+    ["W14-limit", "delayedMs < limitMs", "true"],
+    ["W14-application", "watcher.outlet.app === undefined", "true"],
+    ["W14-full", "epoch.fullDisks.has(id)", "false"],
   ],
   "coordinator/core/watch/siblings.ts": [["W11", "other.startsWith(stem)", "true"]],
   "coordinator/core/watch/timelines.ts": [["W12-purged", "highest(inherited, state.purged ?? ZERO)", "inherited"]],
