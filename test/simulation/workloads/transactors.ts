@@ -256,8 +256,9 @@ export class Transactors {
 
   /** Records a watcher's state at a cursor, which must be a consistent snapshot (W6). */
   readonly marked = (watcher: string, state: readonly Seen[]): void => {
+    const hasPurged = this.#world.lineage?.candidates.some(({ purged }) => purged !== undefined) === true;
     const reads = state
-      .filter(({ key }) => this.keys.includes(key))
+      .filter(({ key, version }) => this.keys.includes(key) && !(hasPurged && this.#mayBePurged(key, version)))
       .map((seen) => ({ ...seen, value: seen.value && labelOf(seen.value) }));
     const text = `${watcher} ${JSON.stringify(reads)}`;
     if (this.#marks.has(text)) return;
