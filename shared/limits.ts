@@ -31,10 +31,7 @@ export const BATCH_OPS_MAX = 4096;
 
 /** Distinct keys that a transaction changes. The cost of its journals is quadratic in them. */
 export const ATOMIC_KEYS_MAX = 512;
-/**
- * The same for the batches of streams, queues and the Redis port, and the messages of one chunk.
- * Servers of 0.7.0 take no more.
- */
+/** The same for the batches of streams, queues and the Redis port, and the messages of a chunk. */
 export const ATOMIC_BATCH_KEYS = 128;
 /** Distinct keys that a transaction checks, whether or not it also changes them. */
 export const ATOMIC_CHECKED_KEYS_MAX: number = 1_000;

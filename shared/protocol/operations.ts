@@ -11,7 +11,6 @@
 //   shell            coordinator/shell/commands/updates.ts, and the list in catalogue.ts
 //   REST             coordinator/http/keys.ts, with the schema of its body in schemas.ts
 import {
-  ATOMIC_BATCH_KEYS,
   CHANNEL_BYTES_MAX,
   DEADLINE_MS_MAX,
   EPOCH_MAX,
@@ -27,7 +26,7 @@ import {
   WEIGHT_MAX,
 } from "../limits.ts";
 import type { Application } from "../model/applications.ts";
-import { type AtomicChange, type AtomicCheck, writtenKeyCount } from "./atomic.ts";
+import type { AtomicChange, AtomicCheck } from "./atomic.ts";
 import type { WireMessage } from "./channels.ts";
 import type { Ballot, NodeId, OwnerId, WireValue } from "../model/record.ts";
 
@@ -212,17 +211,11 @@ const WATCHED = {
   since: { type: "text", optional: true, charsMax: 64, about: "the cursor of an earlier change, or `now`" },
   /** The timeline of `since` (cursor.ts). */
   timeline: { type: "text", optional: true, charsMax: 8 },
-  /** Also a part of `since`. The previous release may be sent it, and ignores it. */
-  newest: { type: "integer", optional: true, since: { revision: 5, when: () => false } },
+  /** Also a part of `since`. */
+  newest: { type: "integer", optional: true },
 } as const;
 /** The client numbers the watches of a connection. */
 const WATCH = { type: "integer" } as const;
-
-const MANY_CHANGES: Since = {
-  revision: 5,
-  when: (changes) => writtenKeyCount(changes as readonly AtomicChange[]) > ATOMIC_BATCH_KEYS,
-  what: `a transaction that changes more than ${ATOMIC_BATCH_KEYS} keys`,
-};
 
 export const OPERATIONS = {
   get: {
@@ -285,12 +278,7 @@ export const OPERATIONS = {
     access: "admin",
     fields: {
       checks: { type: "checks", optional: true, about: "keys with the versions that they must have; null: absent" },
-      changes: {
-        type: "changes",
-        optional: true,
-        about: "puts, deletes and increments, applied in order",
-        since: MANY_CHANGES,
-      },
+      changes: { type: "changes", optional: true, about: "puts, deletes and increments, applied in order" },
       timeoutMs: TIMEOUT,
       ...ATTEMPT,
     },

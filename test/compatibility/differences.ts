@@ -7,31 +7,7 @@ export interface Intended {
   readonly answers: readonly string[];
 }
 
-export const INTENDED: readonly Intended[] = [
-  {
-    reason: "a transaction whose function has committed does not report that it has failed",
-    answers: ["transaction that commits itself"],
-  },
-  { reason: "tx.get does not refuse a key that was put", answers: ["transaction that reads its own write"] },
-  { reason: "up --detach --json prints JSON", answers: ["runtime up"] },
-  { reason: "records has imported this key, and the release lacks it", answers: ["shell del people::record:2"] },
-  {
-    reason: "count needs no index, and list has the option startsWith",
-    answers: ["collection.count without an index", "collection.list with startsWith = undefined"],
-  },
-  { reason: "update has the option ignoreUndefined", answers: ["collection.update with ignoreUndefined"] },
-  {
-    reason: "a patch is applied or refused, and never ignored",
-    answers: ["of a Map", "that deletes a field", "of a patch = invalid Date"].map((it) => `collection.update ${it}`),
-  },
-  {
-    reason: "a bound of another type is converted or refused, because it would select all records or none",
-    answers: [
-      ...["number as text", "non-ASCII text", "true"].flatMap((odd) => [`from = ${odd}`, `to = ${odd}`]),
-      "to = empty text",
-    ].map((bound) => `collection.list with ${bound}`),
-  },
-];
+export const INTENDED: readonly Intended[] = [];
 
 /** The calls that write, by their owner. */
 const WRITERS = {

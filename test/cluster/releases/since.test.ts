@@ -1,14 +1,18 @@
 // The column `since` of the table of operations, against the previous release: the column marks all
 // that this release lacks, and a client does not send it to its leader.
-import { afterEach, describe, expect, onTestFinished, test } from "vitest";
+import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
+import { CLIENT_INTERNALS, type ClientInternals } from "../../../shared/client/connection/client-internals.ts";
+import type { Session } from "../../../shared/client/connection/session.ts";
 import * as limits from "../../../shared/limits.ts";
 import { type FieldSpec, OPERATIONS, type OperationSpec, type Since } from "../../../shared/protocol/operations.ts";
 import { REVISION } from "../../../shared/protocol/version.ts";
 import { PATIENT } from "../../support/patient.ts";
+import { until } from "../../support/polling.ts";
 import { closeEverything } from "../../support/processes/cluster-checks.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { buildRelease, hasReleases, importOf, PREVIOUS_RELEASE } from "../../support/processes/release.ts";
+import { slowLink } from "../../support/slow-link.ts";
 
 type Table = Readonly<Record<string, OperationSpec>>;
 
@@ -92,5 +96,28 @@ describe.skipIf(!hasReleases())("the previous release", () => {
     await cluster.startCoordinator();
     await kv.get("plain");
     expect(await send()).toMatchObject([done, done, done, done, done]);
+  });
+
+  test("is sent no retry that has a since, and the outcome stays unknown", async () => {
+    const old = buildRelease(PREVIOUS_RELEASE);
+    const cluster = await ClusterProcess.start({ nodes: 1 });
+    mark(OPERATIONS.atomic.fields.changes);
+    await using kv = await connect(cluster.address, PATIENT);
+    using link = await slowLink(cluster.address, Infinity);
+    await using writer = await connect(link.address, PATIENT);
+    const { session } = (CLIENT_INTERNALS.get(writer) as ClientInternals).finder;
+    vi.spyOn((session as Session).latest, "isRecentFor").mockReturnValue(true); // it would wait for a ping
+    link.bytesPerMs = 0;
+    const transaction = writer.atomic().put("first", "1").put("second", "1");
+    const lost = transaction.commit().catch((error: unknown) => error);
+    await until("the commit", async () => (await kv.get("first")) !== null);
+
+    await cluster.killCoordinator();
+    cluster.build = old;
+    await cluster.startCoordinator();
+    session?.abandon("the answer is lost");
+    link.bytesPerMs = Infinity;
+    expect(await lost).toMatchObject({ outcome: "unknown", details: { last: "UNSUPPORTED_PROTOCOL" } });
+    expect((await kv.get("second"))?.text()).toBe("1");
   });
 });

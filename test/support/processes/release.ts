@@ -29,9 +29,10 @@ export const RELEASES = {
   sixth: "538131d1",
   seventh: "6cfb7d0c",
   eighth: "15c50c19",
+  ninth: "180935a8",
 } as const;
 /** New processes work with its servers, and refuse those of the others. */
-export const PREVIOUS_RELEASE = RELEASES.eighth;
+export const PREVIOUS_RELEASE = RELEASES.ninth;
 
 /** Whether the history has all releases. A shallow clone has not. */
 export function hasReleases(): boolean {
