@@ -1,4 +1,4 @@
-// The present code opens what a release has written: data directories, a backup and an embedded
+// The present code opens what a release has written: data directories, backups and an embedded
 // store. test/fixtures/make.mjs writes them, and records in expected.json how the release read them.
 import { execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -15,6 +15,8 @@ import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
 import { connect, type Entry, type KvClient } from "../../../shared/client/client.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import { NO_SECURITY } from "../../../shared/net/security.ts";
+import { Application, plugin } from "../../clients/better-auth/application.ts";
+import { HAS_PACKAGES } from "../../clients/packages.ts";
 import { backupNames, restored } from "../../coordinator/backup/backup-folders.ts";
 import { operatorOf } from "../../coordinator/redis/apps/shared-port.ts";
 import { ask } from "../../coordinator/redis/talk.ts";
@@ -24,6 +26,7 @@ import { until } from "../../support/polling.ts";
 import { freePort, listenOn } from "../../support/ports.ts";
 import { buildProgram, killNodes, startProgram } from "../../support/processes/node-process.ts";
 import { startCluster } from "../../support/test-cluster.ts";
+import { runtime } from "../up/commands.ts";
 
 const FIXTURES = path.join(import.meta.dirname, "../../fixtures");
 const RELEASES = fs.readdirSync(FIXTURES).filter((name) => name.startsWith("release-"));
@@ -54,11 +57,22 @@ interface Expected {
   readonly backup: readonly { readonly at: string; readonly entries: Entries }[];
   /** From releases with applications. These have streams and an embedded store, too. */
   readonly tokens?: Tokens;
-  readonly store?: { readonly data: Entries; readonly tokens: Tokens };
+  readonly store?: {
+    readonly data: Entries;
+    readonly tokens: Tokens;
+    /** From releases with `backup`: its first run. The second one has `data`. */
+    readonly nightly?: { readonly at: string; readonly entries: Entries };
+    readonly logins?: Logins;
+  };
   /** From releases that store version samples: a key whose tombstone is older than the last one. */
   readonly due?: string;
   /** From releases with collections: the declaration of `issues`, without its schema. */
   readonly collection?: Declared;
+}
+
+/** Better Auth's users, each with the cookie of a session. */
+interface Logins extends Readonly<Record<"ann" | "bob", { readonly id: string; readonly cookie: string }>> {
+  readonly secret: string;
 }
 
 interface Issue {
@@ -84,6 +98,7 @@ describe.each(RELEASES)("%s", (release) => {
   const fixture = path.join(FIXTURES, release);
   const expected = JSON.parse(fs.readFileSync(path.join(fixture, "expected.json"), "utf8")) as Expected;
   const { ports, tokens, store, due, collection } = expected;
+  const { nightly, logins } = store ?? {};
   const address = `127.0.0.1:${ports.coordinator}`;
   let folder = "";
 
@@ -99,6 +114,25 @@ describe.each(RELEASES)("%s", (release) => {
     const { status, output, errors } = await runWords(words, { connect: () => operatorOf(cluster) });
     expect(status, output + errors).toBe(0);
     return JSON.parse(output);
+  }
+
+  /** A copy of one folder, which no other test has changed. */
+  function unpack(name: string): string {
+    const parent = fs.mkdtempSync(path.join(folder, "copy-"));
+    execFileSync("tar", ["-xzf", path.join(fixture, "files.tar.gz"), "-C", parent, name]);
+    return path.join(parent, name);
+  }
+
+  async function holdfast(...words: readonly string[]): Promise<unknown> {
+    const { status, out, err } = await runtime([...words, "--json"], { cwd: folder });
+    expect(status, out + err).toBe(0);
+    return JSON.parse(out);
+  }
+
+  async function openRestored(backups: string, at = "now"): Promise<KvClient> {
+    const directory = fs.mkdtempSync(path.join(folder, "restored-"));
+    await holdfast("restore", backups, "--into", directory, "--at", at);
+    return await open(directory, PATIENT);
   }
 
   test("the backup restores the exact state of each hour, forwards and backwards", async () => {
@@ -164,11 +198,35 @@ describe.each(RELEASES)("%s", (release) => {
   // These releases have left it shared.
   if (store && due !== undefined)
     test("the embedded store opens as a shared one", async () => {
-      const copy = path.join(folder, "shared");
-      fs.mkdirSync(copy);
-      execFileSync("tar", ["-xzf", path.join(fixture, "files.tar.gz"), "-C", copy, "store"]);
-      await using kv = await open(path.join(copy, "store"), { ...PATIENT, shared: true });
+      await using kv = await open(unpack("store"), { ...PATIENT, shared: true });
       expect(await entriesOf(kv)).toEqual(unexpired(store.data));
+    });
+
+  if (store && nightly) {
+    test("the folder of backup restores the state of each run", async () => {
+      for (const { at, entries } of [nightly, { at: "now", entries: store.data }]) {
+        await using kv = await openRestored("nightly", at);
+        expect(withoutVersions(await entriesOf(kv))).toEqual(withoutVersions(unexpired(entries)));
+      }
+    });
+
+    test("backup continues its folder with only the changes", async () => {
+      const [directory, backups] = [unpack("store"), unpack("nightly")];
+      await using kv = await open(directory, { ...PATIENT, shared: true });
+      await kv.atomic().delete("orders~3").put("orders~5", "order 5").commit();
+      const result = await holdfast("backup", backups, "--cluster-file", path.join(directory, "up/cluster.json"));
+      expect(result).toMatchObject({ status: "ok", full: false });
+      await using copy = await openRestored(backups);
+      expect(withoutVersions(await entriesOf(copy))).toEqual(withoutVersions(await entriesOf(kv)));
+    });
+  }
+
+  if (logins)
+    test.skipIf(!HAS_PACKAGES)("Better Auth has its records, in the embedded store and after a restore", async () => {
+      await using kv = await open(unpack("store"), PATIENT);
+      await expectLogins(kv, logins);
+      await using copy = await openRestored("nightly");
+      await expectLogins(copy, logins);
     });
 
   describe("the data directories", () => {
@@ -356,6 +414,26 @@ async function expectIssues(kv: KvClient, declared: Declared): Promise<void> {
   for (const slug of ["moved", "deleted", "expired"]) await issues.update("logo", { slug, rank: 11 });
   expect(idsOf(await issues.list("tagged", { tags: "ui" }))).toEqual(["moved", "login", "logo"]);
   expect(await issues.check()).toEqual([]);
+}
+
+/** Sessions, passwords, unique fields and foreign keys work with the release's records. */
+async function expectLogins(kv: KvClient, { secret, ann, bob }: Logins): Promise<void> {
+  const plugins = [await plugin("organization")];
+  const app = await Application.start(kv, { secret, plugins, emailAndPassword: { enabled: true } });
+  const headers = new Headers({ cookie: ann.cookie });
+  expect(await app.userOf({ headers })).toMatchObject({ id: ann.id, createdAt: expect.any(Date) as unknown });
+  expect(await app.call("listOrganizations", { headers })).toMatchObject([{ name: "Äcme 🍎", slug: "acme" }]);
+  await expect(app.signUp("ann")).rejects.toThrow("USER_ALREADY_EXISTS");
+  const twin = app.create("user", { name: "twin", email: "ann@example.org" });
+  await expect(twin).rejects.toMatchObject({ code: "CONDITION_FAILED" });
+  await app.signUp("eve");
+
+  const visitor = await app.signIn("bob");
+  const children = (): Promise<number[]> =>
+    Promise.all(["session", "account", "member"].map((model) => app.count(model, { userId: bob.id })));
+  expect(await children()).toEqual([2, 1, 1]);
+  await app.call("deleteUser", { body: {}, headers: visitor.headers });
+  expect(await children()).toEqual([0, 0, 0]);
 }
 
 async function messagesOf(kv: KvClient, stream: string): Promise<unknown[]> {
