@@ -28,6 +28,8 @@ export interface Snapshot {
   readonly entries: () => AsyncGenerator<SavedEntry, void>;
   /** The newest table of the backup, whatever the time is. @throws UsageError if it is damaged */
   readonly applications: () => Promise<SavedApplications | undefined>;
+  /** Of all marks in the folder, whatever the time is. */
+  readonly highestEpoch: () => Promise<number>;
 }
 
 export interface SavedApplications {

@@ -9,6 +9,7 @@ import { existsSync, readdirSync, rmSync, statSync } from "node:fs";
 import { readdir } from "node:fs/promises";
 import path from "node:path";
 import { assert } from "../../shared/assert.ts";
+import type { KvClient } from "../../shared/client/client.ts";
 import { CLIENT_INTERNALS } from "../../shared/client/connection/client-internals.ts";
 import { openWith } from "../../shared/client/embedded/open.ts";
 import { retryTransient } from "../../shared/client/requests/retry-transient.ts";
@@ -21,9 +22,10 @@ import { renameFile, syncDirectory } from "../../shared/process/file-system.ts";
 import { giveToOwner } from "../../shared/process/ownership.ts";
 import { userId } from "../../shared/process/user.ts";
 import { UsageError } from "../../shared/usage-error.ts";
+import { skipEpochs } from "../../storage-node/engine/directory/offline.ts";
 import { ClusterApplications } from "../backup/applications.ts";
 import { batchesOf, type SavedEntry } from "../backup/snapshot.ts";
-import { HARMLESS, realDirectory, UNFINISHED_RESTORE } from "./directory.ts";
+import { HARMLESS, NODE_ID, realDirectory, UNFINISHED_RESTORE } from "./directory.ts";
 
 /** The entries that are written concurrently. */
 const BATCH = { keys: 1_000, bytes: 4 * 1024 * 1024 };
@@ -46,6 +48,7 @@ export async function createStore(
   given: string,
   entries: AsyncIterable<SavedEntry>,
   applications: readonly Application[],
+  firstEpoch: number,
 ): Promise<void> {
   const directory = realDirectory(given);
   const unfinished = realDirectory(path.join(directory, UNFINISHED_RESTORE));
@@ -57,7 +60,7 @@ export async function createStore(
   const building = path.join(unfinished, "store");
   try {
     rmSync(building, { recursive: true, force: true });
-    await fill(building, entries, applications);
+    await fill(await openInEpoch(building, firstEpoch), entries, applications);
     giveToOwnerOf(directory, storeDirectory(building));
     await checkIsVacant(given);
     await renameFile(storeDirectory(building), storeDirectory(directory));
@@ -69,13 +72,20 @@ export async function createStore(
   rmSync(unfinished, { recursive: true, force: true });
 }
 
+/** The first start of a store is always in epoch 1, so this takes a second one. */
+async function openInEpoch(directory: string, epoch: number): Promise<KvClient> {
+  const { attach } = await import("./stores.ts"); // `verify` and `compact` start faster without it
+  await (await openWith(attach, directory, {})).close();
+  await skipEpochs(path.join(storeDirectory(directory), NODE_ID), epoch - 1);
+  return await openWith(attach, directory, {});
+}
+
+/** Closes `kv`. */
 async function fill(
-  directory: string,
+  kv: KvClient,
   entries: AsyncIterable<SavedEntry>,
   applications: readonly Application[],
 ): Promise<void> {
-  const { attach } = await import("./stores.ts"); // `verify` and `compact` start faster without it
-  const kv = await openWith(attach, directory, {});
   try {
     const session = CLIENT_INTERNALS.get(kv)?.finder.session;
     assert(session !== undefined && session !== null, "an open store has a session");

@@ -226,6 +226,7 @@ export interface ShellFiles {
     directory: string,
     entries: AsyncIterable<SavedEntry>,
     applications: readonly Application[],
+    firstEpoch: number,
   ) => Promise<void>;
 }
 

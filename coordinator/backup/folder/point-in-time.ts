@@ -9,6 +9,7 @@ import { UsageError } from "../../../shared/usage-error.ts";
 import { readApplications } from "./applications-file.ts";
 import { type Chain, timeOf, verifyChain } from "./chain.ts";
 import type { Change } from "./format.ts";
+import { highestEpochIn } from "./highest-epoch.ts";
 import { FolderReader, isSystemError } from "./reader.ts";
 import { changesIn } from "./verify-file.ts";
 
@@ -30,7 +31,8 @@ export async function stateAt(folder: string | FolderReader, at: number, now: nu
       const gapMs = Math.max(0, (at === Infinity ? now : at) - timeOf(chain.end));
       const { applicationsAt, ...content } = await contentOf(reader, chain, now);
       const applications: Snapshot["applications"] = () => readApplications(reader, applicationsAt);
-      return { mark: chain.end.mark, gapMs, isLast: chain.endsEarly, ...content, applications };
+      const highestEpoch: Snapshot["highestEpoch"] = () => highestEpochIn(reader, chain.end.mark);
+      return { mark: chain.end.mark, gapMs, isLast: chain.endsEarly, ...content, applications, highestEpoch };
     } catch (error) {
       if (!isSystemError(error) && !(error instanceof UsageError)) throw error;
       // Retention may have replaced files since they were listed.

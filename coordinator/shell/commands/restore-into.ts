@@ -1,5 +1,5 @@
 // `restore --into`: makes a new store for `open` from a backup. It needs no cluster.
-import { VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
+import { EPOCH_MAX, VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
 import { checkFitsLine } from "../../../shared/protocol/applications/application-transfer.ts";
 import type { SavedEntry, Snapshot } from "../../backup/snapshot.ts";
 import type { Arguments, Reply, ShellContext } from "../command.ts";
@@ -8,6 +8,11 @@ import { countOf, safeText } from "../text.ts";
 import { applicationsLines } from "./restore-applications.ts";
 import { checkFits, REPORT_EVERY_KEYS } from "./restore-plan.ts";
 
+/**
+ * The lost store has used further epochs after its last backup. A larger margin would soon take
+ * fencing tokens beyond a signed 64-bit integer, which ends at epoch 32,768.
+ */
+const EPOCH_MARGIN = 1_000;
 const TOO_LARGE_HINT = "a store of open cannot have it, so restore into a cluster with a larger --max-value";
 
 /** @throws UsageError */
@@ -27,6 +32,7 @@ export async function restoreInto(
   const dryRun = "dry-run" in options;
   const install = "keys-only" in options ? [] : ((await state.applications())?.applications ?? []);
   checkFitsLine(install, VALUE_BYTES_MAX_DEFAULT);
+  const firstEpoch = await firstEpochAfter(state);
   let total = 0;
   for await (const entry of reported(context, state, (count) => `checked ${countOf(count, "key")}`)) {
     checkFits(entry, VALUE_BYTES_MAX_DEFAULT, TOO_LARGE_HINT);
@@ -34,7 +40,7 @@ export async function restoreInto(
   }
   const keys = countOf(total, "key");
   const entries = reported(context, state, (count) => `restored ${count} of ${keys}`);
-  if (!dryRun) await context.files.createStore(directory, entries, install);
+  if (!dryRun) await context.files.createStore(directory, entries, install, firstEpoch);
   return {
     lines: [
       `${dryRun ? "Would restore" : "Restored"} ${keys} into ${safeText(directory)}.`,
@@ -43,6 +49,15 @@ export async function restoreInto(
     notes: dryRun ? [] : ["It is a new store, so its backups need a new folder."],
     json: { otherCluster: true, apps: install.length, restored: total, deleted: 0, unchanged: 0, dryRun },
   };
+}
+
+/** @throws UsageError */
+async function firstEpochAfter(state: Snapshot): Promise<number> {
+  const highest = await state.highestEpoch();
+  if (highest + EPOCH_MARGIN < EPOCH_MAX) return highest + EPOCH_MARGIN;
+  throw new UsageError(`the backup has a mark of epoch ${highest}, which is too high for a new store`, {
+    hint: "restore into a cluster",
+  });
 }
 
 async function* reported(

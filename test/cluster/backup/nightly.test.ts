@@ -4,6 +4,7 @@ import path from "node:path";
 import { expect, test } from "vitest";
 import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
 import { open } from "../../../coordinator/embedded/embedded.ts";
+import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { backupNames, put } from "../../coordinator/backup/backup-folders.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { until } from "../../support/polling.ts";
@@ -11,7 +12,8 @@ import { freePort } from "../../support/ports.ts";
 import { killProcess, startProgram } from "../../support/processes/node-process.ts";
 import { folder } from "../../support/processes/own-folder.ts";
 import { toArray } from "../../support/to-array.ts";
-import { useProjects } from "../up/commands.ts";
+import { addressesOfUp, expectCopies } from "../grow/copies.ts";
+import { upOnOwnPorts, useProjects } from "../up/commands.ts";
 import { holdfast, withBank } from "./bank.ts";
 
 useProjects();
@@ -60,6 +62,36 @@ test("a stopped store is backed up, and again in full after it went back to a sn
   expect(JSON.parse(await holdfast(`${backup} --json`))).toMatchObject({ status: "ok", full: false });
   await holdfast("restore backups --into restored");
   expect(await audit("restored")).toEqual(["kept", "later"]);
+});
+
+test("versions and fencing tokens rise through two restores, and in the cluster that grows from them", async () => {
+  const versions: string[] = [];
+  let token = 0n;
+  const edit = async (client: Promise<KvClient>): Promise<void> => {
+    await using kv = await client;
+    await using lock = await kv.lock("editor", { ttlMs: 60_000 });
+    expect(lock.fencingToken).toBeGreaterThan(token);
+    token = lock.fencingToken;
+    using watch = kv.watch({ prefix: "page", since: "now" });
+    await watch.ready;
+    for (const ifVersion of versions)
+      await expect(kv.put("page", "stale", { ifVersion })).rejects.toMatchObject({ code: "CONDITION_FAILED" });
+    const { version } = await kv.put("page", "draft");
+    for await (const change of watch) if (change.version === version) break;
+    versions.push(version);
+    await kv.put("page", "final");
+  };
+  for (const backups of ["first", "second"]) {
+    await edit(open(inFolder("data"), PATIENT));
+    await holdfast(`backup ${backups}`);
+    await edit(open(inFolder("data"), PATIENT)); // in an epoch that the backup lacks
+    fs.rmSync(inFolder("data"), { recursive: true });
+    await holdfast(`restore ${backups} --into data`);
+  }
+  await holdfast("verify data");
+  await holdfast((await upOnOwnPorts("--nodes", "3", "--no-http", "--detach")).join(" "));
+  await expectCopies(3);
+  await edit(connect(addressesOfUp(), PATIENT));
 });
 
 test("it needs shared or a port, and a folder without a follower", async () => {
@@ -116,4 +148,5 @@ test("a restore that is killed leaves a directory that open refuses, and can run
   await holdfast("restore backups --into data");
   await using kv = await open(inFolder("data"), PATIENT);
   expect(await toArray(kv.scan())).toHaveLength(keys);
+  expect((await kv.get("key0"))?.version).toMatch(/^1001\./);
 });

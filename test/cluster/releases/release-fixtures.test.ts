@@ -144,6 +144,11 @@ describe.each(RELEASES)("%s", (release) => {
     }
   });
 
+  test("a store that is restored to the first hour begins 1,000 epochs above the backup", async () => {
+    await using kv = await openRestored("backup", expected.backup[0]?.at);
+    expect(epochsOf(await entriesOf(kv))).toEqual([firstEpochAfter(expected.backup.at(-1)?.entries ?? {})]);
+  });
+
   test("a follower with --keep resumes the backup, and merges its old files into the same state", async () => {
     const copy = path.join(folder, "merged");
     fs.cpSync(path.join(folder, "backup"), copy, { recursive: true });
@@ -203,10 +208,12 @@ describe.each(RELEASES)("%s", (release) => {
     });
 
   if (store && nightly) {
-    test("the folder of backup restores the state of each run", async () => {
+    test("the folder of backup restores the state of each run, 1,000 epochs above the last one", async () => {
       for (const { at, entries } of [nightly, { at: "now", entries: store.data }]) {
         await using kv = await openRestored("nightly", at);
-        expect(withoutVersions(await entriesOf(kv))).toEqual(withoutVersions(unexpired(entries)));
+        const found = await entriesOf(kv);
+        expect(withoutVersions(found)).toEqual(withoutVersions(unexpired(entries)));
+        expect(epochsOf(found)).toEqual([firstEpochAfter(store.data)]);
       }
     });
 
@@ -460,6 +467,14 @@ function valueOf(entry: Entry): Stored {
 
 function unexpired(entries: Entries): Entries {
   return Object.fromEntries(Object.entries(entries).filter(([, { expiresAt = Infinity }]) => expiresAt > Date.now()));
+}
+
+function epochsOf(entries: Entries): number[] {
+  return [...new Set(Object.values(entries).map(({ version = "" }) => Number.parseInt(version)))];
+}
+
+function firstEpochAfter(entries: Entries): number {
+  return Math.max(...epochsOf(entries)) + 1_000;
 }
 
 /** A restore is a series of new writes. */
