@@ -4,15 +4,18 @@ import { Follower, type Sink } from "../../coordinator/backup/follower.ts";
 import { OneOffBackup } from "../../coordinator/backup/one-off.ts";
 import type { KvClient } from "../../shared/client/client.ts";
 import { CLIENT_INTERNALS } from "../../shared/client/connection/client-internals.ts";
+import type { Application } from "../../shared/model/applications.ts";
 import type { WatchedChange } from "../../shared/protocol/client-messages.ts";
 import { SEED } from "../support/seed.ts";
-import { withClient } from "./scripts/client-library.ts";
-import { A, B, KEY, ScriptedCluster, writes } from "./scripts/script.ts";
+import { CLIENT, withClient } from "./scripts/client-library.ts";
+import { cutOffLeader } from "./scripts/pubsub.ts";
+import { A, B, C, FIRST, KEY, ScriptedCluster, SECOND, sentBy, writes } from "./scripts/script.ts";
 import { sleep } from "./workloads/application.ts";
 
 /** Like a folder, it drops what follows its last mark when it is opened. */
 class MemorySink implements Sink {
   marked: Record<string, unknown> = {};
+  applications: readonly Application[] | undefined;
   #written: Record<string, unknown> = {};
   #cursor: string | undefined;
 
@@ -33,7 +36,8 @@ class MemorySink implements Sink {
     for (const { key, value } of changes) this.#written[key] = value;
   }
 
-  async mark(cursor: string): Promise<boolean> {
+  async mark(cursor: string, _ageMs: number, applications?: readonly Application[]): Promise<boolean> {
+    this.applications = applications ?? this.applications;
     this.marked = { ...this.#written };
     this.#cursor = cursor;
     return true;
@@ -46,8 +50,7 @@ class MemorySink implements Sink {
 const clusterOf = (members: number): ScriptedCluster => new ScriptedCluster(SEED, new Set(), { members });
 const finderOf = (kv: KvClient) => CLIENT_INTERNALS.get(kv)!.finder;
 
-async function backUp(kv: KvClient): Promise<unknown> {
-  const sink = new MemorySink();
+async function backUp(kv: KvClient, sink = new MemorySink()): Promise<unknown> {
   await new OneOffBackup(sink).run(finderOf(kv), () => {});
   return sink.marked;
 }
@@ -82,11 +85,39 @@ test("W12: a follower drops a lost change that no cursor has followed", async ()
 test("a one-off backup waits for a confirmed write that only one replica has", async () => {
   const cluster = clusterOf(3);
   const saved = await withClient(cluster, async (kv) => {
-    cluster.delay(400, writes({ to: [A, B], key: "fresh" }));
+    cluster.delay(1_500, writes({ to: [A, B], key: "fresh" }));
     await kv.put("fresh", "1", { consistency: "one" });
+    cluster.drop(sentBy(C)); // a listing that includes C would find the key
     return await backUp(kv);
   });
   expect(saved).toEqual({ [KEY]: "old", fresh: "1" });
+});
+
+test("a one-off backup does not end with the mark of a deposed leader", async () => {
+  const cluster = new ScriptedCluster(SEED, new Set(), { electionTimeoutMs: 10_000 });
+  const { world } = cluster;
+  const sink = new MemorySink();
+  cluster.must({ op: "addapp", app: "shop" });
+  cluster.startStandby();
+  await withClient(cluster, async (kv) => {
+    // The old leader misses the election. It can still list keys, because no batch raises a fence.
+    const ends = [
+      cluster.drop(({ from, message }) => from === FIRST && message["op"] === "heartbeat"),
+      cluster.drop(({ from, to, message }) => from === SECOND && (to === FIRST || to === CLIENT || "ops" in message)),
+    ];
+    cutOffLeader(world);
+    while (world.leader?.process.name !== SECOND) await sleep(100);
+    const revoke = { op: "revoketoken", app: "shop", name: "1" };
+    expect(await new Promise((resolve) => world.request(revoke, resolve, SECOND))).toMatchObject({ status: "ok" });
+    world.network.heal();
+    await sleep(2_000); // its lease has long run out
+    const backup = backUp(kv, sink);
+    await sleep(2_000);
+    expect(sink.applications, "the old leader's mark").toMatchObject([{ tokens: [{ name: "1" }] }]);
+    for (const end of ends) end();
+    await backup;
+  });
+  expect(sink.applications).toMatchObject([{ name: "shop", tokens: [] }]);
 });
 
 test.each([
