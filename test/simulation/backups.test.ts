@@ -1,54 +1,16 @@
 // The real follower on virtual time, through failovers, outages and a snapshot that is put back.
 import { expect, test } from "vitest";
-import { Follower, type Sink } from "../../coordinator/backup/follower.ts";
+import { Follower } from "../../coordinator/backup/follower.ts";
 import { OneOffBackup } from "../../coordinator/backup/one-off.ts";
 import type { KvClient } from "../../shared/client/client.ts";
-import { CLIENT_INTERNALS } from "../../shared/client/connection/client-internals.ts";
-import type { Application } from "../../shared/model/applications.ts";
-import type { WatchedChange } from "../../shared/protocol/client-messages.ts";
 import { SEED } from "../support/seed.ts";
 import { CLIENT, withClient } from "./scripts/client-library.ts";
 import { cutOffLeader } from "./scripts/pubsub.ts";
 import { A, B, C, FIRST, KEY, ScriptedCluster, SECOND, sentBy, writes } from "./scripts/script.ts";
 import { sleep } from "./workloads/application.ts";
-
-/** Like a folder, it drops what follows its last mark when it is opened. */
-class MemorySink implements Sink {
-  marked: Record<string, unknown> = {};
-  applications: readonly Application[] | undefined;
-  #written: Record<string, unknown> = {};
-  #cursor: string | undefined;
-
-  async open(): Promise<string | undefined> {
-    this.#written = { ...this.marked };
-    return this.#cursor;
-  }
-
-  async followerName(suggestion: string): Promise<string> {
-    return suggestion;
-  }
-
-  async begin(): Promise<void> {
-    this.#written = {};
-  }
-
-  async write(changes: readonly WatchedChange[]): Promise<void> {
-    for (const { key, value } of changes) this.#written[key] = value;
-  }
-
-  async mark(cursor: string, _ageMs: number, applications?: readonly Application[]): Promise<boolean> {
-    this.applications = applications ?? this.applications;
-    this.marked = { ...this.#written };
-    this.#cursor = cursor;
-    return true;
-  }
-
-  async settle(): Promise<void> {}
-  async close(): Promise<void> {}
-}
+import { finderOf, MemorySink } from "./workloads/memory-sink.ts";
 
 const clusterOf = (members: number): ScriptedCluster => new ScriptedCluster(SEED, new Set(), { members });
-const finderOf = (kv: KvClient) => CLIENT_INTERNALS.get(kv)!.finder;
 
 async function backUp(kv: KvClient, sink = new MemorySink()): Promise<unknown> {
   await new OneOffBackup(sink).run(finderOf(kv), () => {});

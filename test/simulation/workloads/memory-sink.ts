@@ -3,6 +3,7 @@ import type { Sink } from "../../../coordinator/backup/follower.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import { CLIENT_INTERNALS } from "../../../shared/client/connection/client-internals.ts";
 import type { LeaderFinder } from "../../../shared/client/connection/leader-finder.ts";
+import type { Application } from "../../../shared/model/applications.ts";
 import type { WatchedChange } from "../../../shared/protocol/client-messages.ts";
 
 export function finderOf(kv: KvClient): LeaderFinder {
@@ -12,6 +13,7 @@ export function finderOf(kv: KvClient): LeaderFinder {
 /** Like a folder, it drops what follows its last mark when it is opened. */
 export class MemorySink implements Sink {
   marked: Record<string, unknown> = {};
+  applications: readonly Application[] | undefined;
   #written: Record<string, unknown> = {};
   #cursor: string | undefined;
 
@@ -35,7 +37,8 @@ export class MemorySink implements Sink {
     }
   }
 
-  async mark(cursor: string): Promise<boolean> {
+  async mark(cursor: string, _ageMs: number, applications?: readonly Application[]): Promise<boolean> {
+    this.applications = applications ?? this.applications;
     this.marked = { ...this.#written };
     this.#cursor = cursor;
     return true;
