@@ -5,7 +5,8 @@
 //   reads    slot, stamp epoch, stamp n, key, versionOnly (0 or 1)
 //   found    version epoch, version n, value, operation, expiresAt        one for each read
 //
-// The epoch of the writes' versions is that of the line. Between clients and coordinators:
+// The epoch of the writes' versions is that of the line. If a write has a receipt, the line also has
+// `receipts`: one text for each write, which may be empty. Between clients and coordinators:
 //
 //   rows     id, key, value, operation, ttlMs (0: none)      for a get, the value is `false`
 //   written  id, version epoch, version n                     answers to puts and deletes
@@ -16,7 +17,14 @@
 // errors, is sent as objects.
 
 import { KvError } from "../errors.ts";
-import { BATCH_OPS_MAX, OPERATION_ID_CHARS_MAX, SEQ_MAX, TIME_MS_MAX, TTL_MS_MAX } from "../limits.ts";
+import {
+  BATCH_OPS_MAX,
+  OPERATION_ID_CHARS_MAX,
+  RECEIPT_CHARS_MAX,
+  SEQ_MAX,
+  TIME_MS_MAX,
+  TTL_MS_MAX,
+} from "../limits.ts";
 import { format, isWireValue, type Stamp, type WireValue, ZERO } from "../model/record.ts";
 import type { DataRequest } from "./client-messages.ts";
 import * as field from "./fields.ts";
@@ -43,6 +51,11 @@ export function compactForm(ops: readonly DataOp[], epoch: number): CompactForm 
   if (first.op !== "write") return undefined;
   for (const op of ops) if (!isPlainWrite(op, epoch)) return undefined;
   return "writes";
+}
+
+/** The list `receipts` of a line. Undefined if no write has one. */
+export function receiptFields(ops: readonly WriteOp[]): readonly string[] | undefined {
+  return ops.some(({ receipt }) => receipt !== undefined) ? ops.map(({ receipt = "" }) => receipt) : undefined;
 }
 
 /** Read results as a flat list. Undefined if one of them does not fit the compact form. */
@@ -96,7 +109,8 @@ function isPlainWrite(op: DataOp, epoch: number): boolean {
 // Parses compact lines. Every field is checked, as in other messages.
 
 /** @throws KvError BAD_REQUEST, TOO_LARGE */
-export function parseWrites(list: unknown, epoch: number): WriteOp[] {
+export function parseWrites(list: unknown, epoch: number, receipts?: unknown): WriteOp[] {
+  if (receipts !== undefined && !Array.isArray(receipts)) field.malformed("receipts", "a list");
   let stamp: Stamp = ZERO;
   return rows(list, "writes", WRITE_FIELDS, (fields, at): WriteOp => {
     stamp = stampAt(fields, at + 1, stamp);
@@ -109,7 +123,10 @@ export function parseWrites(list: unknown, epoch: number): WriteOp[] {
     const key = field.keyIn(fields[at + 4], "key");
     const expiresAt = fields[at + 7];
     if (!field.isInteger(expiresAt, 0, TIME_MS_MAX)) field.malformed("expiresAt", "a time in ms");
-    return { op: "write", slot, stamp, key, version: [epoch, number], value, operation, expiresAt };
+    const version = [epoch, number] as const;
+    const receipt = receipts ? receiptIn(receipts[at / WRITE_FIELDS]) : "";
+    if (receipt === "") return { op: "write", slot, stamp, key, version, value, operation, expiresAt };
+    return { op: "write", slot, stamp, key, version, value, operation, expiresAt, receipt };
   });
 }
 
@@ -171,6 +188,12 @@ function incrementOf(
   if (numbers.length === 1) return { id, op: "increment", key, by, operation, timeoutMs, isRow: true };
   const [min, max] = [field.decimalIn(numbers[1], "min"), field.decimalIn(numbers[2], "max")];
   return { id, op: "increment", key, by, operation, timeoutMs, isRow: true, min, max };
+}
+
+/** @throws KvError BAD_REQUEST */
+export function receiptIn(value: unknown): string {
+  if (typeof value === "string" && value.length <= RECEIPT_CHARS_MAX) return value;
+  return field.malformed("receipt", `a string of at most ${RECEIPT_CHARS_MAX} characters`);
 }
 
 function operationAt(fields: readonly unknown[], at: number): string {

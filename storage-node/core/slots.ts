@@ -289,6 +289,8 @@ export class BatchOperations {
         return this.#firstStaleRefusal(op.slots, op.stamps) ?? digest(this.#engine, this.#control, op);
       case "list":
         return this.#firstStaleRefusal(op.slots, op.stamps) ?? list(this.#engine, this.#control, op);
+      case "receipts":
+        return this.#registers.receipts.page(op);
       case "roles":
         wait.raiseTo(this.#control.appended); // N3
         return roles(this.#control);
@@ -330,7 +332,7 @@ function forEachStamp(op: DataOp, visit: (slot: number, stamp: Stamp) => void): 
 }
 
 function forEachSlot(op: DataOp, visit: (slot: number) => void): void {
-  if (op.op === "roles" || op.op === "scrub") return;
+  if (op.op === "roles" || op.op === "scrub" || op.op === "receipts") return;
   if ("slot" in op) visit(op.slot);
   else for (const slot of op.slots) visit(slot);
 }

@@ -1,7 +1,7 @@
 // Converts messages to their compact form (shared/protocol/compact.ts). Real processes do this
 // while they write the text of a line. The simulator sends objects and no text, so it needs its own
 // conversion.
-import { compactForm } from "../../shared/protocol/compact.ts";
+import { compactForm, receiptFields } from "../../shared/protocol/compact.ts";
 import type { BatchRequest, ReadOp, WriteOp } from "../../shared/protocol/node-messages.ts";
 
 /** A message of a coordinator to a node, in the form in which the node gets it. */
@@ -14,7 +14,8 @@ export function asSent(message: object): object {
     form === "reads"
       ? ops.flatMap((item) => readFields(item as ReadOp))
       : ops.flatMap((item) => writeFields(item as WriteOp));
-  return { op, ...rest, [form]: fields };
+  const receipts = form === "writes" && receiptFields(ops);
+  return { op, ...rest, [form]: fields, ...(receipts && { receipts }) };
 }
 
 function readFields({ slot, stamp, key, versionOnly }: ReadOp): unknown[] {

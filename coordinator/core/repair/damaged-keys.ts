@@ -105,7 +105,6 @@ export class DamagedKeys {
 /** One attempt to write a key again, under its lock. */
 export class Rewrite implements KeyTask, Ticking {
   readonly operation: KeyTask["operation"];
-  readonly isBatchable = false;
   readonly answered = false;
   readonly #epoch: Epoch;
   readonly #slot: Slot;

@@ -4,7 +4,7 @@
 // text is made only once. If whole lists of writes are equal, as with three copies on three
 // nodes, they are turned into bytes once, too: the lines then differ only in their beginning. Large
 // values are forwarded as the bytes in which they arrived.
-import { type CompactForm, compactForm } from "../../../shared/protocol/compact.ts";
+import { type CompactForm, compactForm, receiptFields } from "../../../shared/protocol/compact.ts";
 import type { DataOp, ReadOp, WriteOp } from "../../../shared/protocol/node-messages.ts";
 import { jsonEscaped, weightOf } from "../../../shared/model/record.ts";
 
@@ -37,7 +37,9 @@ export class LineEncoder {
     const form = compactForm(ops, envelope.epoch);
     if (form === undefined) return JSON.stringify(message);
     const head = `${JSON.stringify(envelope).slice(0, -1)},"${form}":[`;
-    if (form === "reads" || !isShared(ops as readonly WriteOp[])) return `${head}${this.#joined(form, ops)}]}`;
+    if (form === "reads") return `${head}${this.#joined(form, ops)}]}`;
+    const writes = ops as readonly WriteOp[];
+    if (!isShared(writes)) return `${head}${this.#joined(form, ops)}${endOf(writes)}`;
     return { head, rest: this.#restOf(ops) };
   }
 
@@ -69,7 +71,7 @@ export class LineEncoder {
       pieces.push(this.#toUtf8(`${text}${begin}{"base64":"`), ...op.encoded.pieces);
       text = op.encoded.isText ? `","text":true}${end}` : `"}${end}`;
     }
-    pieces.push(this.#toUtf8(`${text}]}\n`));
+    pieces.push(this.#toUtf8(`${text}${endOf(ops)}\n`));
     return pieces;
   }
 
@@ -111,6 +113,12 @@ function writeText(op: WriteOp): string {
   if (typeof value === "string") return `${begin}"${jsonEscaped(value)}"${end}`;
   if (value === null) return `${begin}null${end}`;
   return `${begin}{"base64":"${value.base64}"}${end}`; // base64 needs no escapes
+}
+
+/** What follows the last write. */
+function endOf(ops: readonly WriteOp[]): string {
+  const receipts = receiptFields(ops);
+  return receipts ? `],"receipts":${JSON.stringify(receipts)}}` : "]}";
 }
 
 function isShared(ops: readonly WriteOp[]): boolean {

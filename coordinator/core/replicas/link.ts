@@ -448,6 +448,7 @@ function isOnSlots({ op }: DataOp): boolean {
 
 /** Estimated size of an operation in a line. Operations on whole slots count as a full line. */
 function opWeight(op: DataOp): number {
-  if (op.op === "write" || op.op === "copy") return OP_OVERHEAD_BYTES + op.key.length + weightOf(op);
+  if (op.op === "write" || op.op === "copy")
+    return OP_OVERHEAD_BYTES + op.key.length + weightOf(op) + (op.receipt?.length ?? 0);
   return op.op === "read" ? OP_OVERHEAD_BYTES + op.key.length : BATCH_LINE_BYTES;
 }

@@ -17,8 +17,9 @@ import {
 import { answerAgain } from "./apply-update.ts";
 import type { Epoch } from "../epoch.ts";
 import { failed, type WriteOperation, type WriteOutcome } from "./operation.ts";
+import type { Ancestry } from "./receipts.ts";
 
-type Retry = WriteOperation & { readonly earliest: Version };
+export type Retry = WriteOperation & { readonly earliest: Version };
 type Searched = Pick<Retry, "key" | "operation" | "earliest" | "update">;
 type Searcher = Pick<Epoch, "takeover" | "time"> & { readonly state: Forgotten };
 type Forgotten = Pick<ClusterState, "purged" | "purgedIn" | "lostBefore">;
@@ -89,9 +90,13 @@ export function isOlder(
   { key, operation, earliest }: Omit<Searched, "update">,
   found: ReadResult,
 ): boolean {
+  return precedes(state, takeover.originFor(operation, key) ?? originOf(found), earliest);
+}
+
+/** Whether a value with this origin was there before the first attempt. */
+function precedes(state: Forgotten, origin: Version, earliest: Version): boolean {
   if (mayBeLost(state, earliest)) return false; // it has waited for the move that gave copies up
-  const before = takeover.originFor(operation, key) ?? originOf(found);
-  return compare(before, earliest) < 0 && !(isZero(before) && mayBePurged(state, earliest));
+  return compare(origin, earliest) < 0 && !(isZero(origin) && mayBePurged(state, earliest));
 }
 
 /**
@@ -111,13 +116,41 @@ export function firstAttempt(epoch: Searcher, retry: Searched, found: ReadResult
   const { operation } = retry;
   const origin = originOf(found);
   // U2: a value that has expired still shows the first attempt.
-  if (operation !== "" && found.operation === operation) {
-    const answer = answerAgain(retry.update, found, epoch.time());
-    if (answer) return { type: "written", version: origin, answer };
-    return failed(new KvError("TIMEOUT", "it was written, but the value that was there before is not known any more"));
-  }
+  if (operation !== "" && found.operation === operation)
+    return writtenBefore(origin, answerAgain(retry.update, found, epoch.time()));
   if (isOlder(epoch, retry, found)) return undefined;
   const since = isZero(origin) ? "may have been deleted since" : `was written since (version ${format(origin)})`;
   const text = `the key ${since}, so it is unknown whether the first attempt was applied`;
   return failed(new KvError("TIMEOUT", text));
+}
+
+/** Whether receipts may decide it. An embedded store has none, because its node ends with its leader. */
+export function isTraceable(epoch: Epoch, { operation, earliest }: Pick<Retry, "operation" | "earliest">): boolean {
+  return !epoch.ownLog && operation !== "" && !isZero(earliest);
+}
+
+/**
+ * C21: like `firstAttempt`, from the writes before the agreed value.
+ * @param unknown The outcome if they do not tell.
+ */
+export function tracedAttempt(
+  { state, time }: Searcher,
+  { operation, earliest, update }: Omit<Searched, "key">,
+  ancestry: Ancestry,
+  unknown: WriteOutcome,
+): WriteOutcome | undefined {
+  if (mayBeLost(state, earliest)) return unknown;
+  const found = ancestry.operations.get(operation);
+  if (found) {
+    const { version, result, expiresAt } = found;
+    if (update?.op === "append") return writtenBefore(version, { bytes: Number(result) });
+    return writtenBefore(version, answerAgain(update, { value: result, expiresAt }, time()));
+  }
+  const isAbsent = precedes(state, ancestry.oldest, earliest);
+  return isAbsent && !ancestry.order.mayBeOvertaken(operation) ? undefined : unknown;
+}
+
+function writtenBefore(version: Version, answer: object | undefined): WriteOutcome {
+  if (answer) return { type: "written", version, answer };
+  return failed(new KvError("TIMEOUT", "it was written, but the value that was there before is not known any more"));
 }

@@ -12,6 +12,7 @@ import { foundAt, foundFields } from "../../../shared/protocol/compact.ts";
 import type { DataOp, OpResult } from "../../../shared/protocol/node-messages.ts";
 import type { ClientBatchRequest } from "../../../shared/protocol/client-messages.ts";
 import { parseCoordinatorRequest } from "../../../shared/protocol/parse-client-request.ts";
+import { RECEIPT_CHARS_MAX } from "../../../shared/limits.ts";
 import { parseNodeRequest } from "../../../shared/protocol/parse-node-request.ts";
 
 const UUID = "11111111-1111-4111-8111-111111111111";
@@ -23,7 +24,16 @@ describe.each(texts)("%j", (text) => {
   const place = { slot: 4095, stamp: [3, 17] } as const;
   const cases: Record<string, DataOp[]> = {
     writes: [
-      { op: "write", ...place, key: text, version: [3, 2 ** 47], value: text, operation: text, expiresAt: 0 },
+      {
+        op: "write",
+        ...place,
+        key: text,
+        version: [3, 2 ** 47],
+        value: text,
+        operation: text,
+        expiresAt: 0,
+        receipt: text,
+      },
       {
         op: "write",
         slot: 0,
@@ -56,6 +66,18 @@ describe.each(texts)("%j", (text) => {
     const found = JSON.parse(JSON.stringify(foundFields(results))) as unknown[];
     expect(results.map((_, index) => foundAt(found, index, index === 3))).toEqual(results);
   });
+});
+
+test("a receipt is text of a limited length, in both forms", () => {
+  const write = { op: "write", slot: 0, stamp: [1, 1], key: "k", version: [3, 1], value: "v" };
+  const writes = [0, 1, 1, 1, "k", "v", "", 0];
+  for (const receipt of [7, null, "x".repeat(RECEIPT_CHARS_MAX + 1)])
+    for (const form of [
+      { ops: [{ ...write, receipt }] },
+      { writes, receipts: [receipt] },
+      { writes, receipts: receipt },
+    ])
+      expect(() => parseNodeRequest({ ...envelope, ...form })).toThrow("receipt");
 });
 
 test("errors and repaired values have no compact form", () => {

@@ -97,7 +97,7 @@ function retrying(random: Random): Scenario {
       levelAll: pick(random, [0.2, 0.8]),
       previous: pick(random, [0.2, 0.7]),
       longValues: 0.5,
-      updates: 0.2,
+      updates: pick(random, [0.2, 0.2, 0.8]), // few plain puts leave long chains of receipts (C21)
       deletes: 0.15,
       expiring: pick(random, [0, 0.3]),
     },

@@ -16,6 +16,7 @@ import { LISTING_SCRIPTS } from "./listings.ts";
 import { MOVE_SCRIPTS } from "./moves.ts";
 import { PUBSUB_SCRIPTS } from "./pubsub.ts";
 import { PURGE_SCRIPTS } from "./purges.ts";
+import { RECEIPT_SCRIPTS } from "./receipts.ts";
 import { RECOVERY_SCRIPTS } from "./recovery.ts";
 import { REJOIN_SCRIPTS } from "./rejoins.ts";
 import { SCAN_SCRIPTS } from "./scans.ts";
@@ -37,6 +38,7 @@ export const SCRIPTS: Scripts = {
   ...LEADER_SCRIPTS,
   ...CLIENT_LIBRARY_SCRIPTS,
   ...RETRY_SCRIPTS,
+  ...RECEIPT_SCRIPTS,
   ...STREAM_SCRIPTS,
   ...SCAN_SCRIPTS,
   ...COUNT_SCRIPTS,

@@ -7,7 +7,7 @@ import { CLIENT, withClient } from "./client-library.ts";
 import { C, FIRST, KEY, resultOf, type ScriptedCluster, type Scripts, SECOND, writes } from "./script.ts";
 
 /** @returns the fields that the retry of a request has, if that is sent now */
-function retryFields(cluster: ScriptedCluster): { readonly firstEpoch: number; readonly firstAfter: string } {
+export function retryFields(cluster: ScriptedCluster): { readonly firstEpoch: number; readonly firstAfter: string } {
   const firstAfter = String(cluster.must({ op: "ping" })["latest"]);
   return { firstEpoch: Number.parseInt(firstAfter), firstAfter };
 }

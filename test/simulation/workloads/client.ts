@@ -69,6 +69,8 @@ export class Client<Sent extends ClientMessage> {
   readonly #host: ClientHost<Sent>;
   readonly #process: Process;
   readonly #random: Random;
+  /** What its operation ids say about their order (C21). */
+  readonly #mark: string | undefined;
   #left: number;
   #counter = 0;
   #connection: Connection | undefined;
@@ -81,6 +83,7 @@ export class Client<Sent extends ClientMessage> {
     this.#process = new Process(`client ${number}`, world.timers);
     this.#process.start();
     this.#random = world.stream(this.#process.name);
+    this.#mark = pick(world.stream(`ids of ${this.#process.name}`), ["#", "#", "!", ":"]);
   }
 
   next(): void {
@@ -103,7 +106,7 @@ export class Client<Sent extends ClientMessage> {
   }
 
   #sendingOf(message: Sent): AttemptHistory<Sent> {
-    const operation = `${this.#number}:${++this.#counter}`;
+    const operation = `${this.#number}${this.#mark}${++this.#counter}`;
     return new AttemptHistory<Sent>(changesKeys(message.op) ? ({ ...message, operation } as Sent) : message);
   }
 

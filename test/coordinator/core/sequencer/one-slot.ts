@@ -3,6 +3,7 @@ import type { OpListener } from "../../../../coordinator/core/replicas/link.ts";
 import type { Peers } from "../../../../coordinator/core/replicas/peers.ts";
 import { Hints } from "../../../../coordinator/core/repair/hints.ts";
 import { Slot } from "../../../../coordinator/core/sequencer/slot.ts";
+import { resolved } from "../../../../coordinator/core/coroutine.ts";
 import { Epoch, type EpochOptions } from "../../../../coordinator/core/epoch.ts";
 import { DedupTable } from "../../../../coordinator/core/sequencer/dedup.ts";
 import { InDoubtTotals } from "../../../../coordinator/core/sequencer/in-doubt.ts";
@@ -43,7 +44,7 @@ export function oneSlot(
   });
   const epoch = new Epoch({
     leading: { epoch: number, active: () => true } as Leadership,
-    stateLog: {} as StateLog,
+    stateLog: { state: {} } as StateLog,
     timers,
     slots: [slot, slot],
     peers: peersOf(nodes, timers),
@@ -68,7 +69,7 @@ function peersOf(nodes: FakeNodes, timers: Timers): Peers {
       enqueueLarge: (op: ReadOp, listener: OpListener) => nodes.sendLarge?.(id, op, listener),
     },
   });
-  return { get } as unknown as Peers;
+  return { get, ask: () => resolved({ status: "ok", receipts: [] }) } as unknown as Peers;
 }
 
 /** Moves a slot as a migration does. */

@@ -44,7 +44,7 @@ class Replicas extends KeyBench {
 
   waitTogether(requests: readonly Update[], earliest?: Version): readonly number[] {
     const operation = { type: "write", key: "k", slot: SLOT, client: 9 } as const;
-    const busy: KeyTask = { operation, answered: false, isBatchable: false, start: () => undefined };
+    const busy: KeyTask = { operation, answered: false, start: () => undefined };
     const { queues } = this.sequencer.epoch;
     queues.acquire(busy);
     const ids = requests.map((request) =>

@@ -42,7 +42,7 @@ export const TRANSACTIONS: Table = {
        }.call(this)`,
     ],
     ["T8", "const removed =", "return;"],
-    ["T10", "this.#firstAttempt(found, earliest)", "undefined"],
+    ["T10", "yield* firstCommit(this.#epoch, this.operation, this.#keys, found)", "undefined"],
     ["T12-confirm", "[...checked.values()]", "[]"],
     ["T12-intent", "wait(all(<<slots>>.map", "[]"],
     [

@@ -1,0 +1,92 @@
+// Scripted scenarios for retries whose key was written since their first attempt (C21).
+import type { Message } from "../world/network.ts";
+import { retryFields } from "./retries.ts";
+import { A, B, C, KEY, resultOf, type Script, type Scripts, sentBy, step, writes } from "./script.ts";
+
+const INCREMENT = { op: "increment", key: KEY };
+
+/** Ann's request is applied, Bob's is lost, and Cem's follows. Then both retry at the next leader. */
+function retriesOf(request: Message, restartsNodes = false): Script["run"] {
+  return (cluster) => {
+    const retry = retryFields(cluster);
+    for (const operation of ["ann#1", "cem#1"]) cluster.must({ ...request, operation });
+    for (const node of restartsNodes ? [A, B, C] : []) {
+      cluster.world.crashNode(node);
+      cluster.world.startNode(node);
+    }
+    cluster.failOver();
+    const answers = ["ann#1", "bob#1"].map((operation) => cluster.ask({ ...request, operation, ...retry }));
+    return [...answers.map(resultOf), cluster.get()];
+  };
+}
+
+/** A delete finds nothing, the put behind it is applied, and the delete is retried. */
+function overtakenDelete(deleteId: string, putId: string): Script {
+  return {
+    run(cluster) {
+      const first = { op: "delete", key: KEY, found: true, operation: deleteId };
+      const retry = { ...first, ...retryFields(cluster) };
+      cluster.ask(first);
+      cluster.put("new", { ifAbsent: true, operation: putId });
+      return [resultOf(cluster.ask(retry)), cluster.get()];
+    },
+    withRule: ["TIMEOUT", "new"],
+    withoutRule: ["ok", "NOT_FOUND"],
+  };
+}
+
+export const RECEIPT_SCRIPTS: Scripts = {
+  C21: { run: retriesOf(INCREMENT), withRule: ["1", "3", "3"], withoutRule: ["3", "4", "4"] },
+
+  "C21-commit": {
+    run: retriesOf({ op: "atomic", changes: [INCREMENT, { op: "put", key: "other", value: "1" }] }),
+    withRule: ["ok", "ok", "3"],
+    withoutRule: ["ok", "ok", "4"],
+  },
+
+  "C21-gap": { run: retriesOf(INCREMENT, true), withRule: ["TIMEOUT", "TIMEOUT", "2"], withoutRule: ["3", "4", "4"] },
+
+  // Only A gets Ann's increment. The next leader counts on without it, and then only A has receipts.
+  "C21-abandoned": {
+    run(cluster) {
+      const { world } = cluster;
+      const retry = retryFields(cluster);
+      cluster.must({ ...INCREMENT, operation: "cem#1" });
+      const first = { ...INCREMENT, by: "10", operation: "ann#1" };
+      const deliver = cluster.drop(writes({ to: [B, C] }));
+      cluster.ask({ ...first, timeoutMs: 50 });
+      const hearA = cluster.drop(
+        (passing) => sentBy(A)(passing) && ("found" in passing.message || "results" in passing.message),
+      );
+      cluster.failOver();
+      deliver();
+      world.runFor(50);
+      cluster.must({ ...INCREMENT, operation: "cem#2" });
+      world.runFor(20);
+      hearA();
+      cluster.drop((passing) => passing.to !== A && step("receipts")(passing));
+      return [resultOf(cluster.ask({ ...first, ...retry })), cluster.get()];
+    },
+    withRule: ["12", "12"],
+    withoutRule: ["11", "2"],
+  },
+
+  "C21-order": overtakenDelete("ann#9", "ann#10"),
+  "C21-old-id": overtakenDelete("ann:2", "ann:1"),
+  "C21-anonymous": overtakenDelete("ann#1", "f3a9"),
+
+  // Two retries wait behind a refused one, and arrive in the wrong order.
+  "C21-batch": {
+    run(cluster) {
+      const put = { op: "put", key: KEY, ...retryFields(cluster) };
+      const answers = [
+        { value: "other", ifPresent: true, operation: "bob#1" },
+        { value: "second", operation: "ann#2" },
+        { value: "first", operation: "ann#1" },
+      ].map((fields) => cluster.send({ ...put, ...fields }));
+      return [...answers.map((answer) => resultOf(answer())), cluster.get()];
+    },
+    withRule: ["CONDITION_FAILED", "ok", "TIMEOUT", "second"],
+    withoutRule: ["CONDITION_FAILED", "ok", "ok", "first"],
+  },
+};
