@@ -11,8 +11,18 @@ import { buildProgram } from "../../support/processes/node-process.ts";
 import { hasReleases, RELEASES } from "../../support/processes/release.ts";
 
 const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
+/** The reference only quotes fragments from comments, which are no programs. */
+const MANUAL = ["README.md", "docs", ":!docs/reference"];
 /** Their examples import packages that `test/clients/install` brings. */
-const ADAPTER_PAGES = ["README.md", "docs/adapters.md", "docs/collections.md", "docs/recipes.md", "docs/schemas.md"];
+const ADAPTER_PAGES = [
+  "README.md",
+  "docs/adapters.md",
+  "docs/better-auth.md",
+  "docs/collections.md",
+  "docs/queries.md",
+  "docs/recipes.md",
+  "docs/schemas.md",
+];
 /** In releases with collections, each example of these pages continues the one before. */
 const CONTINUOUS = ["README.md", "docs/collections.md"];
 
@@ -62,7 +72,9 @@ function examples(isWanted: (page: string) => boolean): Record<string, string> {
   const git = (...args: string[]): string => execFileSync("git", args, { cwd: ROOT, encoding: "utf8" });
   const names = new Map<string, string>();
   for (const commit of Object.values(RELEASES)) {
-    const files = git("grep", "-l", "^```ts", commit, "--", "README.md", "docs").trim().split("\n");
+    const files = git("grep", "-l", "^```ts", commit, "--", ...MANUAL)
+      .trim()
+      .split("\n");
     const hasCollections = files.includes(`${commit}:docs/collections.md`);
     for (const page of files.map((file) => file.slice(commit.length + 1)).filter(isWanted)) {
       const blocks = codeBlocks({ path: page, text: git("show", `${commit}:${page}`) }).filter(
