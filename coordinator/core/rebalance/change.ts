@@ -17,7 +17,8 @@ import {
   NODES_MAX,
   TOPOLOGY_OPERATIONS_MAX,
 } from "../../../shared/limits.ts";
-import type { OperationChange, TopologyChange } from "../../../shared/protocol/client-messages.ts";
+import type { TopologyChange } from "../../../shared/protocol/client-messages.ts";
+import type { OperationChange } from "../../../shared/protocol/topology-changes.ts";
 import { diffMembers, targetPlacement } from "../ring/plan.ts";
 import type { Incarnation } from "../../../shared/model/record.ts";
 import { atOnce, forAllSlots, type Work } from "../work.ts";

@@ -7,7 +7,7 @@
 import { KvError } from "../../../shared/errors.ts";
 import { type ClusterState, sealQuorum, type TopologyOperation } from "../../../shared/model/cluster-state.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
-import type { OperationChange, RejoinChange } from "../../../shared/protocol/client-messages.ts";
+import type { OperationChange, RejoinChange } from "../../../shared/protocol/topology-changes.ts";
 import type { Epoch } from "../epoch.ts";
 import { withOperation } from "./change.ts";
 

@@ -7,7 +7,7 @@
 import type { ClusterState, Member } from "../../../shared/model/cluster-state.ts";
 import { type Coroutine, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
-import type { ZonesChange } from "../../../shared/protocol/client-messages.ts";
+import type { ZonesChange } from "../../../shared/protocol/topology-changes.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { caseWarnings, hasZones } from "../ring/zone-report.ts";
 import type { Epoch } from "../epoch.ts";

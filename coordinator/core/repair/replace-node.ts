@@ -10,7 +10,7 @@
 
 import { type ClusterState, isAbsent, type Member } from "../../../shared/model/cluster-state.ts";
 import { type Coroutine, run, sleep, wait } from "../coroutine.ts";
-import type { ReplaceChange } from "../../../shared/protocol/client-messages.ts";
+import type { ReplaceChange } from "../../../shared/protocol/topology-changes.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { movesForChange, preview } from "../rebalance/change.ts";
 import type { Topology } from "../rebalance/topology.ts";
