@@ -8,9 +8,9 @@
 // No write may take effect twice, after a later one of its client, or although it was refused. A
 // confirmed one is on as many replicas as its level promises.
 import { applyUpdate, isExpired } from "../../coordinator/core/sequencer/apply-update.ts";
-import { earliestOf, firstAttempt } from "../../coordinator/core/sequencer/first-attempt.ts";
+import { earliestOf, firstAttempt } from "../../coordinator/core/retries/first-attempt.ts";
 import { agreedAmong, highestOf } from "../../coordinator/core/sequencer/replica-io.ts";
-import { Takeover } from "../../coordinator/core/sequencer/takeover.ts";
+import { Takeover } from "../../coordinator/core/retries/takeover.ts";
 import { compare, equal, type Version } from "../../shared/model/record.ts";
 import type { ReadResult } from "../../shared/protocol/node-messages.ts";
 import type { RequestOf, UpdateName } from "../../shared/protocol/operations.ts";

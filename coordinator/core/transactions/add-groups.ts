@@ -7,7 +7,7 @@ import { ATOMIC_BATCH_BYTES, ATOMIC_BATCH_KEYS } from "../../../shared/limits.ts
 import { lockKey, streamOf } from "../../../shared/model/stream.ts";
 import { isAdd, messageCount } from "../../../shared/protocol/atomic.ts";
 import type { Epoch } from "../epoch.ts";
-import { isRetry } from "../sequencer/first-attempt.ts";
+import { isRetry } from "../retries/first-attempt.ts";
 import type { AtomicOperation, Timing, WriteOutcome } from "../sequencer/operation.ts";
 import type { Journals } from "./journals.ts";
 import { LeaderTransaction } from "./transaction.ts";

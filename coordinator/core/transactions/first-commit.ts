@@ -6,7 +6,7 @@ import { dependsOnKey, isAdd, messageCount } from "../../../shared/protocol/atom
 import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
 import type { Coroutine } from "../coroutine.ts";
 import type { Epoch } from "../epoch.ts";
-import { isOlder, isTraceable, tracedAttempt } from "../sequencer/first-attempt.ts";
+import { isOlder, isTraceable, tracedAttempt } from "../retries/first-attempt.ts";
 import { type AtomicOperation, failed, type WriteOutcome } from "../sequencer/operation.ts";
 import type { LockedKey } from "./locked-key.ts";
 

@@ -5,7 +5,7 @@ import { Hints } from "../../../../coordinator/core/repair/hints.ts";
 import { Slot } from "../../../../coordinator/core/sequencer/slot.ts";
 import { resolved } from "../../../../coordinator/core/coroutine.ts";
 import { Epoch, type EpochOptions } from "../../../../coordinator/core/epoch.ts";
-import { DedupTable } from "../../../../coordinator/core/sequencer/dedup.ts";
+import { DedupTable } from "../../../../coordinator/core/retries/dedup.ts";
 import { InDoubtTotals } from "../../../../coordinator/core/sequencer/in-doubt.ts";
 import type { NodeId, Stamp } from "../../../../shared/model/record.ts";
 import type { DataOp, ReadOp } from "../../../../shared/protocol/node-messages.ts";

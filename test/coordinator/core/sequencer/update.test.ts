@@ -1,7 +1,7 @@
 // Requests whose result depends on what three replicas of the key hold.
 import { expect, test } from "vitest";
 import type { KeyTask } from "../../../../coordinator/core/sequencer/key-queue.ts";
-import { earliestOf } from "../../../../coordinator/core/sequencer/first-attempt.ts";
+import { earliestOf } from "../../../../coordinator/core/retries/first-attempt.ts";
 import type { Outcome } from "../../../../coordinator/core/sequencer/operation.ts";
 import type { AtomicCheck } from "../../../../shared/protocol/atomic.ts";
 import type { ReadResult } from "../../../../shared/protocol/node-messages.ts";

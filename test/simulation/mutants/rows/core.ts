@@ -137,7 +137,7 @@ export const CORE: Table = {
     ["W2", "this.doubts.versions.upTo(this.#versions)", "this.#versions"],
     ["W3-recovery", "this.slot(write.slot).isRecovered", "true"],
   ],
-  "coordinator/core/sequencer/first-attempt.ts": [
+  "coordinator/core/retries/first-attempt.ts": [
     ["C8", "isOlder(epoch, retry, found)", "true"],
     ["C8-older", "(firstEpoch ?? 0) > epoch.number", "false"],
     ["C20", "compare(version, lostBefore) < 0", "false"],
@@ -156,12 +156,12 @@ export const CORE: Table = {
       "if (found.expiresAt !== 0 && found.expiresAt <= epoch.time()) return undefined;",
     ],
   ],
-  "coordinator/core/sequencer/receipts.ts": [
+  "coordinator/core/retries/receipts.ts": [
     ["C21-abandoned", "compare(origin, this.oldest) !== 0", "false"],
     ["C21-old-id", 'return <<mark !== "!">>', "false"],
     ["C21-anonymous", "return <<this.#hasAnonymous>> ||", "false"],
   ],
-  "coordinator/core/sequencer/retry-batch.ts": [["C21-batch", "applied.mayBeOvertaken(retry.operation)", "false"]],
+  "coordinator/core/retries/retry-batch.ts": [["C21-batch", "applied.mayBeOvertaken(retry.operation)", "false"]],
   "coordinator/core/sequencer/in-doubt.ts": [["M3-limit", "this.rewrites", "0"]],
   "coordinator/core/sequencer/key-state.ts": [
     ["C3-batch", "this.#epoch.nextVersion()", "this.version ?? this.#epoch.nextVersion()"],
@@ -193,7 +193,7 @@ export const CORE: Table = {
     [rule, "epoch.queues.readAhead(operation)", "undefined"],
     [rule, "!epoch.ticks.ended", "false"],
   ]),
-  "coordinator/core/sequencer/takeover.ts": [
+  "coordinator/core/retries/takeover.ts": [
     ["C8-previous", "firstEpoch >= this.#epoch", "firstEpoch >= this.#epoch && request.previous !== true"],
     ["C8-refused", "firstEpoch >= this.#epoch", "firstEpoch >= this.#epoch && request.previous === true"],
     ["C8-zero", "firstEpoch === 0", "request.firstEpoch === undefined"],

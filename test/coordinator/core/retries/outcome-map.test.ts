@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { fnv1a } from "../../../../shared/model/hash.ts";
-import { OutcomeMap } from "../../../../coordinator/core/sequencer/dedup.ts";
+import { OutcomeMap } from "../../../../coordinator/core/retries/dedup.ts";
 
 test("an outcome map behaves like a Map, even with very similar ids and after it was cleared", () => {
   const ids = fc.array(fc.oneof(fc.string({ maxLength: 3 }), fc.string({ unit: "binary", maxLength: 40 })), {

@@ -7,7 +7,7 @@
 import { fnv1a } from "../../../shared/model/hash.ts";
 import { OPERATIONS_REMEMBERED_MAX, OPERATIONS_REMEMBERED_MS } from "../../../shared/limits.ts";
 import { valueWeight, type WireValue } from "../../../shared/model/record.ts";
-import type { WriteOutcome } from "./operation.ts";
+import type { WriteOutcome } from "../sequencer/operation.ts";
 
 /**
  * An answer with a longer `previous` is not kept, because there can be a hundred thousand of them.

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { OPERATIONS_REMEMBERED_MAX, OPERATIONS_REMEMBERED_MS } from "../../../../shared/limits.ts";
 import { KvError } from "../../../../shared/errors.ts";
 import type { WriteOutcome } from "../../../../coordinator/core/sequencer/operation.ts";
-import { DedupTable } from "../../../../coordinator/core/sequencer/dedup.ts";
+import { DedupTable } from "../../../../coordinator/core/retries/dedup.ts";
 
 function written(n: number): WriteOutcome {
   return { type: "written", version: [1, n] };

@@ -14,9 +14,9 @@ import {
   type Version,
   ZERO,
 } from "../../../shared/model/record.ts";
-import { answerAgain } from "./apply-update.ts";
+import { answerAgain } from "../sequencer/apply-update.ts";
 import type { Epoch } from "../epoch.ts";
-import { failed, type WriteOperation, type WriteOutcome } from "./operation.ts";
+import { failed, type WriteOperation, type WriteOutcome } from "../sequencer/operation.ts";
 import type { Ancestry } from "./receipts.ts";
 
 export type Retry = WriteOperation & { readonly earliest: Version };

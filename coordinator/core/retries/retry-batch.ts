@@ -6,9 +6,9 @@ import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
 import type { Coroutine } from "../coroutine.ts";
 import type { Epoch } from "../epoch.ts";
 import { firstAttempt, isTraceable, type Retry, tracedAttempt } from "./first-attempt.ts";
-import { failed, type WriteOutcome } from "./operation.ts";
+import { failed, type WriteOutcome } from "../sequencer/operation.ts";
 import { ClientOrder } from "./receipts.ts";
-import type { ReplicaIo } from "./replica-io.ts";
+import type { ReplicaIo } from "../sequencer/replica-io.ts";
 
 /**
  * Needs the lock of their key.
