@@ -77,3 +77,17 @@ test("empty nodes that have to wait join when their old copies are given up", ()
   world.runUntil(() => world.rejoining.size === 0);
   expect(world.leader?.core?.state?.members).toHaveLength(5);
 });
+
+test("a disk that returns after its replacement is refused, with the option that refills it", () => {
+  const cluster = filled(SEED);
+  const join = { op: "join", node: "B", address: B };
+  const mount = unmount(cluster, B);
+  cluster.world.join(join);
+  expect(replicasOf(cluster)).toBe("ABC");
+  mount();
+  cluster.world.runFor(3_000);
+  const { message } = cluster.ask(join);
+  expect(message).toContain("--restored");
+  expect(cluster.must({ op: "status" })["nodes"]).toContainEqual(expect.objectContaining({ problem: message }));
+  expect(cluster.stored(B)?.value).toBe("paid");
+});

@@ -46,3 +46,8 @@ export function judgeOldCopy(
   const text = `${what}. It starts empty and copies everything from the other replicas as soon as enough of them answer. If they are lost for good, start ${id} with --accept-old-data`;
   return { next: "wait", text };
 }
+
+/** For a node of this cluster whose id belongs to another disk by now (M10). */
+export function replacedDiskText(id: string, address: string): string {
+  return `node ${id} at ${address} has a disk that the cluster has replaced; start it with the newer one, or with --restored and --join, which fills it from the other replicas`;
+}

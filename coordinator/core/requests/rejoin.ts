@@ -22,7 +22,7 @@ import type { Voters } from "../election/voters.ts";
 import type { Leader } from "../leader.ts";
 import { checkZone } from "../rebalance/spread-zones.ts";
 import type { Links } from "../replicas/links.ts";
-import type { OldCopy } from "../replicas/old-copy.ts";
+import { type OldCopy, replacedDiskText } from "../replicas/old-copy.ts";
 
 /** N11: how long a member must be silent at its old address before it may move. */
 const SILENT_MS_MIN = 3_000;
@@ -60,6 +60,8 @@ export function* rejoin(
   const withoutZone = known ? undefined : checkZone(leader.state, node, found.zone);
   if (withoutZone) return withoutZone;
   if (!known && found.cluster === null && canBeReplaced(leader, node)) return "lostDisk";
+  if (!known && found.cluster !== null && canBeReplaced(leader, node))
+    return new KvError("NODE_EXISTS", replacedDiskText(node, address));
   const refusal = checkIdentity(members, known, { node, address });
   if (refusal) return refusal;
   if (!known) return "new";
