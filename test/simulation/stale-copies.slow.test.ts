@@ -43,6 +43,7 @@ test("a forced removal recovers the stale copy, resets watchers, and says since 
   expect(cluster.must(FORCE_A)["notes"]).toContain(
     `recovered 16 slots from the stale copy of node B, without the writes and deletes since ${since}`,
   );
+  expect(cluster.must({ op: "ops" })["leaderSinceMs"]).toBeGreaterThan(15_000);
   world.runFor(5_000);
   for (const [key, value] of [
     [KEY, "old"],

@@ -31,12 +31,15 @@ interface Finished {
 }
 
 export class OperationReports {
+  /** When this process began to lead. */
+  readonly since: number;
   readonly #timers: Timers;
   /** By id. */
   readonly #open = new Map<string, Open>();
   #finished: readonly Finished[] = [];
 
   constructor(timers: Timers) {
+    this.since = timers.now;
     this.#timers = timers;
   }
 

@@ -377,7 +377,7 @@ export class Watches {
   /** Why this leader must end its watches (W5). */
   #obstacle(): KvError | undefined {
     const { active, heartbeats } = this.leader;
-    if (!active) return new KvError("NOT_LEADER", "another coordinator leads now: watch there");
+    if (!active) return new KvError("NOT_LEADER", "a new epoch has begun: watch at its leader");
     if (!heartbeats.isLost) return undefined;
     return new KvError("NO_LEADER", "this leader cannot reach a majority of the voters");
   }
