@@ -198,5 +198,5 @@ function mayRecover(error: unknown): boolean {
 
 function ofAnotherCluster(): KvError {
   const cause = "the target is a copy of another cluster or store, such as one that a restore has replaced";
-  return new KvError("BAD_REQUEST", `${cause}: use another folder, or with --to an empty cluster`);
+  return new KvError("BAD_REQUEST", `${cause}: use another folder, or for follow --to an empty cluster`);
 }
