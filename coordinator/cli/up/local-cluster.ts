@@ -314,7 +314,7 @@ export class LocalCluster {
         : this.#nodes.startCommand(id);
       if (command !== undefined)
         this.#warn(
-          `The data of node ${id} is missing: there is no ${path.join(UP_DIRECTORY, id)}. ` +
+          `The data of node ${id} is missing: ${path.join(UP_DIRECTORY, id)} is absent or empty. ` +
             `To start an empty node instead: ${command}. To remove the node: removenode ${id}`,
         );
     }
