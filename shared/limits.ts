@@ -74,6 +74,8 @@ export const LOCK_POLL_MS = 250;
 export const LOCK_QUEUES_BYTES_MAX = 32 * 1024 * 1024;
 
 export const DEADLINE_MS_DEFAULT = 2_000;
+/** How much longer a call without a `timeoutMs` may wait while a new leader takes over (C22). */
+export const TAKEOVER_GRACE_MS = 8_000;
 export const DEADLINE_MS_MAX = 60_000;
 
 /** The longest time to live: ten years. */

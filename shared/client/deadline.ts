@@ -8,12 +8,21 @@ export interface Deadline {
   /** On the monotonic clock, in ms. */
   readonly deadlineAtMs: number;
   readonly signal?: AbortSignal | undefined;
+  /** How much later a takeover may still make it (C22). Undefined for an explicit timeout. */
+  readonly graceMs?: number | undefined;
+  /** Moves the deadline if a takeover is under way. @returns whether it did */
+  postpone?(): boolean;
 }
 
 export type WaitResult = "done" | "deadline" | "aborted";
 
 export function remainingMs(deadline: Deadline): number {
   return Math.max(0, deadline.deadlineAtMs - monotonicMs());
+}
+
+/** Whether the deadline has passed, and no takeover postpones it. */
+export function hasExpired(deadline: Deadline): boolean {
+  return remainingMs(deadline) === 0 && deadline.postpone?.() !== true;
 }
 
 /**
@@ -31,10 +40,14 @@ export function waitFor(deadline: Deadline, subscribe: (done: () => void) => () 
       unsubscribe();
       resolve(result);
     };
+    const expire = (): void => {
+      if (deadline.postpone?.()) timer = start();
+      else end("deadline");
+    };
     const start = (): NodeJS.Timeout =>
       remainingMs(deadline) > TIMER_MS_MAX
         ? setTimeout(() => (timer = start()), TIMER_MS_MAX)
-        : setTimeout(() => end("deadline"), remainingMs(deadline));
+        : setTimeout(expire, remainingMs(deadline));
     let timer = start();
     const unsubscribeAbort = onAbort(signal, () => end("aborted"));
     unsubscribe = subscribe(() => end("done"));

@@ -54,6 +54,8 @@ export class LockClaim {
   readonly ttlMs: number;
   /** On the same clock as the argument of `succeeded`. */
   heldUntil = -Infinity;
+  /** When the lease began, on that clock. */
+  askedAt = -Infinity;
   /** After an unknown outcome, we may hold the lock. The next attempt then renews it. */
   #mayBeOurs = false;
 
@@ -74,6 +76,7 @@ export class LockClaim {
   /** @param askedAt When the put was sent. The TTL counts from then, not from the reply (U4). */
   succeeded(askedAt: number): void {
     this.#mayBeOurs = true;
+    this.askedAt = askedAt;
     this.heldUntil = askedAt + this.ttlMs * (1 - CLOCK_TOLERANCE);
   }
 
@@ -110,7 +113,8 @@ export class Lock {
     this.name = name;
     this.#claim = claim;
     this.fencingToken = fencingTokenOf(version);
-    this.#renewLater(claim.ttlMs / RENEWALS);
+    // A put that has waited for a takeover has used up a part of the lease.
+    this.#renewLater(claim.askedAt + claim.ttlMs / RENEWALS - monotonicMs());
     this.#testClock = testClockOf(kv);
     this.#testClock?.listeners.add(this.#renewNow);
   }

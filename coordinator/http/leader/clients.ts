@@ -84,7 +84,9 @@ export class LibraryClients {
     const waitMs = timeoutMs ?? lease.timeoutMs;
     // Only the leader's hello has an application's prefix.
     const result = await client.finder.wait({ deadlineAtMs: monotonicMs() + waitMs, signal: ending.signal });
-    if (result === "done") return { ...lease, kv: (client.kv ??= new KvClient(client.finder, {})) };
+    // An explicit timeout, because callers rely on REST's deadlines to settle a late write.
+    const options = { timeoutMs: DEADLINE_MS_DEFAULT };
+    if (result === "done") return { ...lease, kv: (client.kv ??= new KvClient(client.finder, options)) };
     ending.abort();
     throw client.finder.noLeader(`searched for ${waitMs} ms`);
   }

@@ -79,11 +79,11 @@ export class Store {
     // The default timeout does not limit the wait, so a bulk load may take any time.
     const deadlineAtMs = monotonicMs() + (timeoutMs ?? Infinity);
     const patience = { deadlineAtMs, signal, outageMs: timeoutMs ?? this.internals.timeoutMs };
-    const { finder, gate, prefix } = this.internals;
+    const { finder, gate, prefix, explicitTimeoutMs } = this.internals;
     const ofCollection = { name: prefix + this.root, runningMax: CONCURRENT_WRITES_MAX };
     const transact = <Ended>(run: Work<Ended>): Promise<Ended> =>
       inQueue(finder, ofCollection, patience, () => this.#transact(run, options));
-    return gate.hold(patience.outageMs, () => {
+    return gate.hold(timeoutMs ?? explicitTimeoutMs, () => {
       const write = new QueuedWrite(this.internals, key, options, work);
       // The writes of one record take turns, because all but one would conflict.
       return write.settle(inQueue(finder, { name: prefix + key, runningMax: 1 }, patience, () => write.run(transact)));

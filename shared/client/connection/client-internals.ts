@@ -6,6 +6,8 @@ export interface ClientInternals {
   readonly finder: LeaderFinder;
   readonly gate: CloseGate;
   readonly timeoutMs: number;
+  /** Undefined if that is the default, which a takeover postpones (C22). */
+  readonly explicitTimeoutMs: number | undefined;
   /** What the client adds to every key. It counts towards the size limit of keys. */
   readonly prefix: string;
 }

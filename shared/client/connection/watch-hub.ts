@@ -4,12 +4,12 @@
 // follower gets a connection of its own (watch-link.ts).
 import { randomUUID } from "node:crypto";
 import { KvError } from "../../errors.ts";
-import { monotonicMs } from "../../process/clock.ts";
 import { clearTimeout, setTimeout } from "../../process/timers.ts";
 import { backoffMs } from "../deadline.ts";
 import type { LeaderFinder } from "./leader-finder.ts";
 import type { Session } from "./session.ts";
 import { OwnLink, SharedLink, type Subscription } from "./watch-link.ts";
+import { CallDeadline } from "./takeover.ts";
 
 const DIAL_TIMEOUT_MS = 2_000;
 
@@ -57,7 +57,11 @@ export class WatchHub {
     await Promise.resolve();
     while (this.#waiting.size > 0) {
       const waitedAllAlong = [...this.#waiting];
-      await finder.wait({ deadlineAtMs: monotonicMs() + DIAL_TIMEOUT_MS, signal: undefined });
+      // A timeout in a takeover would make `isReachable` false.
+      const limits = finder.takeover.isAwaitedByWatches
+        ? { defaultMs: DIAL_TIMEOUT_MS }
+        : { timeoutMs: DIAL_TIMEOUT_MS };
+      await finder.wait(new CallDeadline(finder.takeover, limits));
       const leader = finder.session;
       if (leader) await this.#link(leader);
       else this.#failWaiting(waitedAllAlong, finder.noLeader("for a watch"));

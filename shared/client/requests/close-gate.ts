@@ -1,16 +1,24 @@
 // Decides what a closing client still does. It refuses new calls at once. But a transaction or an
 // add that has begun needs further requests, and those pass until the gate is shut.
 import { KvError } from "../../errors.ts";
-import { monotonicMs } from "../../process/clock.ts";
+import { DEADLINE_MS_DEFAULT } from "../../limits.ts";
+import { CallDeadline, type Takeover } from "../connection/takeover.ts";
 import { waitFor } from "../deadline.ts";
 
 export class CloseGate {
+  readonly #takeover: Takeover;
   #state: "open" | "closing" | "shut" = "open";
   #isContinuing = false;
   #held = 0;
   /** The longest timeout since no call was held. */
   #patienceMs = 0;
+  /** Whether one of those calls had no timeout, and so outlasts a takeover (C22). */
+  #hasDefault = false;
   #onEnd: (() => void) | undefined;
+
+  constructor(takeover: Takeover) {
+    this.#takeover = takeover;
+  }
 
   /** Whether a request that starts now is refused. */
   get refuses(): boolean {
@@ -33,14 +41,18 @@ export class CloseGate {
   }
 
   /** Runs a call that `drain` waits for. @throws KvError SHUTTING_DOWN */
-  async hold<Result>(timeoutMs: number, call: () => Promise<Result>): Promise<Result> {
+  async hold<Result>(timeoutMs: number | undefined, call: () => Promise<Result>): Promise<Result> {
     if (this.refuses) throw clientClosed();
     this.#held++;
-    this.#patienceMs = Math.max(this.#patienceMs, timeoutMs);
+    this.#patienceMs = Math.max(this.#patienceMs, timeoutMs ?? DEADLINE_MS_DEFAULT);
+    this.#hasDefault ||= timeoutMs === undefined;
     try {
       return await call();
     } finally {
-      if (--this.#held === 0) this.#patienceMs = 0;
+      if (--this.#held === 0) {
+        this.#patienceMs = 0;
+        this.#hasDefault = false;
+      }
       this.#onEnd?.();
     }
   }
@@ -52,7 +64,8 @@ export class CloseGate {
   async drain(): Promise<void> {
     this.#state = "closing";
     while (this.#held > 0) {
-      const result = await waitFor({ deadlineAtMs: monotonicMs() + this.#patienceMs }, (done) => {
+      const limits = this.#hasDefault ? { defaultMs: this.#patienceMs } : { timeoutMs: this.#patienceMs };
+      const result = await waitFor(new CallDeadline(this.#takeover, limits), (done) => {
         this.#onEnd = done;
         return () => (this.#onEnd = undefined);
       });

@@ -91,6 +91,11 @@ export class AttemptHistory<Message extends OperationMessage | AtomicMessage = O
     return this.#writes && this.#doubt.first !== undefined;
   }
 
+  /** Attempts that a lost leader has not answered say nothing about its successor. */
+  resetCount(): void {
+    this.#attempts = 0;
+  }
+
   /**
    * Records a failed attempt.
    * @param after A version that the leader had issued before the attempt was sent. In epoch 0 if

@@ -46,23 +46,27 @@ export class StreamCommit {
   readonly #store: StreamStore;
   readonly #streams: readonly string[];
   readonly #additions: readonly Addition[];
-  readonly #timeoutMs: number;
+  /** Of each request. Undefined: that of the client. */
+  readonly #timeoutMs: number | undefined;
+  /** For the waits between its requests. */
+  readonly #patienceMs: number;
   /** Since when its requests end without a result, as in a failover. */
   #interruptedAtMs: number | undefined;
 
   /** @param streams Every addition has a message for each of them. */
-  constructor(store: StreamStore, streams: readonly string[], additions: readonly Addition[], timeoutMs: number) {
+  constructor(store: StreamStore, streams: readonly string[], additions: readonly Addition[], timeoutMs?: number) {
     this.#store = store;
     this.#streams = streams;
     this.#additions = additions;
     this.#timeoutMs = timeoutMs;
+    this.#patienceMs = timeoutMs ?? store.timeoutMs;
   }
 
   /** @returns nothing for an addition that was aborted before it was sent */
   async run(): Promise<ReadonlyMap<Addition, Added>> {
     while (this.#wanted.length > 0) {
       const added = await this.#store.pacer
-        .run(this.#streams.length, this.#timeoutMs, () => this.#runOnce())
+        .run(this.#streams.length, this.#patienceMs, () => this.#runOnce())
         .catch((error: unknown) => this.#conflicted(error));
       if (added) return added;
     }
@@ -123,7 +127,7 @@ export class StreamCommit {
       // pause while this machine sleeps.
       const shouldResend = (): boolean => wallClockMs() - sentAtMs < DEADLINE_MS_MAX;
       const resolve = (): Promise<Added | undefined> => this.#resolve(attempt, doubt, shouldResend);
-      const retry = { pauseMs: RETRY_MS, deadlineAtMs: monotonicMs() + this.#timeoutMs };
+      const retry = { pauseMs: RETRY_MS, deadlineAtMs: monotonicMs() + this.#patienceMs };
       const added = await retryTransient(resolve, retry).catch((last: unknown) => {
         if (isUnknown(last) && isFinal(last)) throw untraceable();
         throw last instanceof KvError && isAboutKey(last) ? last : error;
@@ -184,7 +188,7 @@ export class StreamCommit {
   async #interrupted(error: unknown): Promise<undefined> {
     if (!isUnknown(error)) throw error;
     this.#interruptedAtMs ??= monotonicMs();
-    if (monotonicMs() - this.#interruptedAtMs >= this.#timeoutMs)
+    if (monotonicMs() - this.#interruptedAtMs >= this.#patienceMs)
       throw new KvError("NO_QUORUM", "the cluster did not answer in time; nothing was changed", { last: error.code });
     await sleep(RETRY_MS);
   }

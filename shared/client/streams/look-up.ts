@@ -30,7 +30,7 @@ export interface LostCommit {
  */
 export type Finding = { readonly version: string; readonly id: number } | "absent" | "unclear";
 
-export async function lookUp(store: StreamStore, lost: LostCommit, timeoutMs: number): Promise<Finding> {
+export async function lookUp(store: StreamStore, lost: LostCommit, timeoutMs?: number): Promise<Finding> {
   const { id, stream, count, after } = lost;
   const options = { consistency: "quorum", timeoutMs } as const;
   await barrier(store, lost, timeoutMs);
@@ -52,14 +52,14 @@ export async function lookUp(store: StreamStore, lost: LostCommit, timeoutMs: nu
  * It does not matter whether the check holds. With `firstAfter`, the leader refuses it if the
  * commit may precede a rollback, because an older chunk then proves nothing (C20).
  */
-async function barrier(store: StreamStore, { stream, after }: LostCommit, timeoutMs: number): Promise<void> {
+async function barrier(store: StreamStore, { stream, after }: LostCommit, timeoutMs?: number): Promise<void> {
   const checks = [{ key: headKey(stream), version: null }];
   const request = { checks, changes: [], operation: undefined, ...(after !== "" && { firstAfter: after }) };
   await attempt(store.commit(request, { timeoutMs }));
 }
 
 /** The chunks up to an id, newest first. */
-async function* chunksFrom(store: StreamStore, stream: string, id: number, timeoutMs: number): AsyncGenerator<Entry> {
+async function* chunksFrom(store: StreamStore, stream: string, id: number, timeoutMs?: number): AsyncGenerator<Entry> {
   const range = { prefix: messagePrefix(stream), to: sortKey(id + 1), reverse: true, pageKeys: PAGE_KEYS };
   let cursor: string | undefined;
   do {

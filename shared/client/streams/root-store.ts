@@ -1,6 +1,7 @@
 // Builds the `StreamStore` of a root client. Its requests belong to calls that have begun, so they
 // continue while the client closes.
 import type { ClientInternals } from "../connection/client-internals.ts";
+import { CallDeadline } from "../connection/takeover.ts";
 import type { OperationRunner } from "../requests/operation.ts";
 import { Pacer } from "../requests/pacer.ts";
 import { present } from "../results.ts";
@@ -8,7 +9,7 @@ import { ChangeFeed } from "../watches/change-feed.ts";
 import { CONCURRENT_STREAMS_MAX, type StreamClient, type StreamStore } from "./store.ts";
 
 export function streamStoreOf(client: StreamClient, runner: OperationRunner, internals: ClientInternals): StreamStore {
-  const { finder, gate, timeoutMs, prefix: clientPrefix } = internals;
+  const { finder, gate, timeoutMs, explicitTimeoutMs, prefix: clientPrefix } = internals;
   return {
     client: {
       get: (key, options) => gate.continue(() => client.get(key, options)),
@@ -18,6 +19,7 @@ export function streamStoreOf(client: StreamClient, runner: OperationRunner, int
     },
     pacer: new Pacer(CONCURRENT_STREAMS_MAX),
     timeoutMs,
+    deadline: (ownMs) => new CallDeadline(finder.takeover, { timeoutMs: ownMs ?? explicitTimeoutMs }),
     valueBytesMax: () => finder.valueBytesMax,
     reserve: (request) => runner.reserve(request, clientPrefix),
     commit: (request, options) =>

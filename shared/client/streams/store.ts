@@ -4,6 +4,7 @@ import { messagePrefix, sortKey } from "../../model/stream.ts";
 import type { AtomicRequest } from "../../protocol/atomic.ts";
 import type { WriteAnswer } from "../../protocol/client-messages.ts";
 import type { ChangeFeed, FeedListener } from "../watches/change-feed.ts";
+import type { Deadline } from "../deadline.ts";
 import type { Entry } from "../entry.ts";
 import type { CommitOptions, DeleteOptions, OperationOptions, PutOptions, ScanPageOptions } from "../options.ts";
 import type { Pacer } from "../requests/pacer.ts";
@@ -27,6 +28,8 @@ export interface StreamStore {
   readonly pacer: Pacer;
   /** The client's default. */
   readonly timeoutMs: number;
+  /** For a wait that begins now. @param timeoutMs That of the call, if it has one. */
+  deadline(timeoutMs: number | undefined): Deadline;
   valueBytesMax(): number;
   /** A place among the client's operations on these keys. The caller must `leave` it. */
   reserve(request: AtomicRequest): Place;

@@ -8,7 +8,7 @@ import { compare, parsePair, type Version } from "../../model/record.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { parseCursor } from "../../protocol/cursor.ts";
 import type { ReachedCursor } from "./change-feed.ts";
-import { type Deadline, waitFor } from "../deadline.ts";
+import { type Deadline, hasExpired, waitFor } from "../deadline.ts";
 
 /** A cursor stays below writes that are in flight, so a waiter asks again, with backoff. */
 const ASK_MS_MIN = 2;
@@ -55,10 +55,10 @@ export class LiveProgress {
       (hasIt ||= text === undefined ? this.currentAtMs >= calledAtMs : this.#has(text)) || this.#isClosed;
     const waiters = (this.#waiters ??= new Set());
     for (let askMs = ASK_MS_MIN; !isOver(); askMs = Math.min(2 * askMs, ASK_MS_MAX)) {
-      if (monotonicMs() >= deadline.deadlineAtMs) return "deadline";
+      if (hasExpired(deadline)) return "deadline";
       ask();
       const deadlineAtMs = Math.min(deadline.deadlineAtMs, monotonicMs() + askMs);
-      const result = await waitFor({ ...deadline, deadlineAtMs }, (done) => {
+      const result = await waitFor({ deadlineAtMs, signal: deadline.signal }, (done) => {
         const waiter = (): void => void (isOver() && done());
         waiters.add(waiter);
         return () => waiters.delete(waiter);

@@ -8,6 +8,7 @@ import { STREAM_SCRIPTS } from "./streams.ts";
 import { COUNT_SCRIPTS } from "./counts.ts";
 import { DIRECT_READ_SCRIPTS } from "./direct-reads.ts";
 import { EXPIRY_SCRIPTS } from "./expiry.ts";
+import { FAILOVER_SCRIPTS } from "./failovers.ts";
 import { FULL_DISK_SCRIPTS } from "./full-disks.ts";
 import { HANDOVER_SCRIPTS } from "./handover.ts";
 import { HEALING_SCRIPTS } from "./healing.ts";
@@ -37,6 +38,7 @@ export const SCRIPTS: Scripts = {
   ...HANDOVER_SCRIPTS,
   ...LEADER_SCRIPTS,
   ...CLIENT_LIBRARY_SCRIPTS,
+  ...FAILOVER_SCRIPTS,
   ...RETRY_SCRIPTS,
   ...RECEIPT_SCRIPTS,
   ...STREAM_SCRIPTS,

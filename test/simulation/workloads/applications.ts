@@ -9,6 +9,7 @@ import { libraryClient } from "./library-client.ts";
 import { Locks } from "./locks.ts";
 import { Pipelines } from "./pipelines/pipelines.ts";
 import { Process } from "../world/process.ts";
+import { chance } from "../world/random.ts";
 import { RefilledStream } from "./refilled-stream.ts";
 import { StreamUsers } from "./streams.ts";
 import { Tokens } from "./tokens.ts";
@@ -22,7 +23,7 @@ export interface ApplicationPlan {
   readonly rounds: number;
   /** Longest pause before each round. */
   readonly pauseMsMax: number;
-  /** How long an operation takes at most, with its retries. */
+  /** How long an operation takes at most, with its retries. Some clients have the default instead. */
   readonly timeoutMs: number;
 }
 
@@ -40,6 +41,8 @@ const APPLICATIONS = {
 } as const;
 /** Numbers of their clients in the history start here. */
 const CLIENT_FIRST = 500;
+/** This share of the clients has no `timeoutMs`, so a takeover postpones their deadlines (C22). */
+const DEFAULT_TIMEOUT_SHARE = 0.25;
 
 /** The clients of one application. */
 export class ApplicationClients {
@@ -73,7 +76,9 @@ export class ApplicationClients {
   }
 
   async #work(number: number): Promise<void> {
-    const { rounds, pauseMsMax, timeoutMs } = this.#plan;
+    const { rounds, pauseMsMax } = this.#plan;
+    const hasDefault = chance(this.#world.stream(`timeout of client ${number}`), DEFAULT_TIMEOUT_SHARE);
+    const timeoutMs = hasDefault ? undefined : this.#plan.timeoutMs;
     await using kv = libraryClient(this.#world, new Process(`client ${number}`, this.#world.timers), timeoutMs);
     const random = this.#world.stream(`client ${number}`);
     const round = this.application.begin(kv, number, random);

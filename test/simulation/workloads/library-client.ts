@@ -10,7 +10,7 @@ import type { Process } from "../world/process.ts";
 import type { World } from "../world/world.ts";
 
 /** Starts the process. */
-export function libraryClient(world: World, process: Process, timeoutMs: number): KvClient {
+export function libraryClient(world: World, process: Process, timeoutMs?: number): KvClient {
   process.start();
   const connect = async (address: string): Promise<SessionConnection> =>
     await connectTo(world.network, process, address);

@@ -6,11 +6,8 @@ import { createApp } from "./app.ts";
 
 const { HOLDFAST_CONNECT, HOST = "127.0.0.1", PORT = "3000" } = process.env;
 
-// Requests wait through a failover. With `shared`, commands such as `backup` can reach the store.
-const timeoutMs = 10_000;
-const kv = HOLDFAST_CONNECT
-  ? await connect(HOLDFAST_CONNECT.split(","), { timeoutMs })
-  : await open("./data", { shared: true, timeoutMs });
+// With `shared`, commands such as `backup` can reach the store.
+const kv = HOLDFAST_CONNECT ? await connect(HOLDFAST_CONNECT.split(",")) : await open("./data", { shared: true });
 
 const app = await createApp(kv);
 const server = serve({ fetch: app.fetch, hostname: HOST, port: Number(PORT) }, ({ port }) => {

@@ -3,7 +3,8 @@
 import { badRequest, KvError } from "../../../errors.ts";
 import { type Fields, isObject } from "../../../json.ts";
 import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, SCAN_LIMIT_DEFAULT } from "../../../limits.ts";
-import { monotonicMs } from "../../../process/clock.ts";
+import { CallDeadline } from "../../connection/takeover.ts";
+import { hasExpired } from "../../deadline.ts";
 import { checkCall } from "../arguments.ts";
 import { Loop } from "../loops.ts";
 import type { Page, Queries, Query } from "../queries.ts";
@@ -25,8 +26,8 @@ export async function list(
   options: PageOptions,
 ): Promise<RecordPage<Fields>> {
   checkCall("list", options);
-  const { limit = LIST_LIMIT_DEFAULT, filter, timeoutMs = store.internals.timeoutMs } = options;
-  const deadlineAtMs = filter ? monotonicMs() + timeoutMs : Infinity;
+  const { limit = LIST_LIMIT_DEFAULT, filter, timeoutMs = store.internals.explicitTimeoutMs } = options;
+  const deadline = new CallDeadline(store.internals.finder.takeover, { timeoutMs });
   const isWanted = selectorOf(options);
   // By id, because a record that moves can be in two reads.
   const items = new Map<string, Fields>();
@@ -44,9 +45,9 @@ export async function list(
       if (items.size === limit) next = cursorAt(page.index, stored.sortKey);
     }
     if (page.next === undefined) return { items: [...items.values()], next: undefined };
-    const isLate = monotonicMs() > deadlineAtMs;
+    const isLate = Boolean(filter) && hasExpired(deadline);
     if (next !== undefined && (!filter || isLate)) return { items: [...items.values()], next };
-    if (isLate) throw tooFewMatches(timeoutMs);
+    if (isLate) throw tooFewMatches(deadline.totalMs);
     page = await queries.list(query, { ...options, offset: 0, after: page.next, limit: limitAfter(page) });
   }
 }

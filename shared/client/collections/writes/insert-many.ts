@@ -62,8 +62,8 @@ export function insertMany(
   const records = Array.isArray(source) ? source.slice() : (source as Source);
   const delaysClose = Symbol.iterator in source;
   const run = (): Promise<number> => new Load(store, options, delaysClose).run(records, validate);
-  const { gate, timeoutMs } = store.internals;
-  return delaysClose ? gate.hold(options.timeoutMs ?? timeoutMs, run) : run();
+  const { gate, explicitTimeoutMs } = store.internals;
+  return delaysClose ? gate.hold(options.timeoutMs ?? explicitTimeoutMs, run) : run();
 }
 
 class Load {

@@ -25,6 +25,11 @@ export const CLIENTS: Table = {
     ["C3-checked", "number < lostCheck", "false"],
     ["C3-retry", "this.queue?.hasOvertaken(this)", "false"],
   ],
+  "shared/client/connection/takeover.ts": [
+    ["C22", "!this.#isUnderWay", "true"],
+    ["C22-outage", "if (<<this.#hasFailed>>)", "false"],
+    ["C22-late", "nowMs + <<DEADLINE_MS_DEFAULT>>", "TAKEOVER_GRACE_MS"],
+  ],
   "shared/client/watches/watch.ts": [["W13", "this.#uncovered?.disconnected()", "undefined"]],
   "shared/client/watches/change-feed.ts": [["W2-start", "start !== undefined", "false"]],
   "shared/client/connection/latest-version.ts": [

@@ -1,0 +1,88 @@
+// Scripted scenarios for the rules with which the client library hides a failover.
+import type { KvClient } from "../../../shared/client/client.ts";
+import { sleep } from "../workloads/application.ts";
+import { libraryClient } from "../workloads/library-client.ts";
+import { Process } from "../world/process.ts";
+import { outcomeOf, withClient } from "./client-library.ts";
+import { A, B, C, FIRST, KEY, type ScriptedCluster, type Scripts, SECOND } from "./script.ts";
+
+const APPLICATION = "application";
+
+/** Starts a standby, and runs a connected client without a `timeoutMs`. */
+export function withDefaults(cluster: ScriptedCluster, use: (kv: KvClient) => Promise<unknown>): Promise<unknown> {
+  const { world } = cluster;
+  cluster.startStandby();
+  world.runFor(1_000);
+  return withClient(cluster, async () => {
+    await using kv = libraryClient(world, new Process(APPLICATION, world.timers));
+    await kv.put(KEY, "old");
+    return await use(kv);
+  });
+}
+
+/** Makes the standby's takeover last at least this long, by cutting it off from the voters. */
+export function delayTakeover({ world: { network, timers } }: ScriptedCluster, delayMs: number): void {
+  for (const node of [A, B, C]) {
+    network.block(SECOND, node);
+    timers.after(delayMs, () => network.unblock(SECOND, node));
+  }
+}
+
+/** @returns "ok", or after how many whole seconds the call has failed */
+export function secondsToFail(call: Promise<unknown>): Promise<number | "ok"> {
+  const calledAtMs = performance.now();
+  return call.then(
+    () => "ok",
+    () => Math.round((performance.now() - calledAtMs) / 1_000),
+  );
+}
+
+function outcome(call: Promise<unknown>): Promise<string> {
+  return call.then(() => "ok", outcomeOf);
+}
+
+export const FAILOVER_SCRIPTS: Scripts = {
+  C22: {
+    run: (cluster) =>
+      withDefaults(cluster, (kv) => {
+        delayTakeover(cluster, 2_000);
+        cluster.world.leader?.process.pause();
+        return outcome(kv.put(KEY, "new"));
+      }),
+    withRule: "ok",
+    withoutRule: "unknown",
+  },
+
+  // Only the standby is alive.
+  "C22-outage": {
+    run: (cluster) =>
+      withDefaults(cluster, async (kv) => {
+        for (const node of [A, B, C]) cluster.node(node).crash();
+        cluster.world.crashCoordinator(FIRST);
+        return [await secondsToFail(kv.put(KEY, "new")), await secondsToFail(kv.put(KEY, "newer"))];
+      }),
+    withRule: [10, 2],
+    withoutRule: [10, 10],
+  },
+
+  // A put is stuck on its way to the new leader. Its caller gives up, and waits as the manual says.
+  "C22-late": {
+    run: (cluster) =>
+      withDefaults(cluster, async (kv) => {
+        const givingUp = new AbortController();
+        const deliver = cluster.hold(({ from, to, message }) => {
+          const isPut = from === APPLICATION && to === SECOND && JSON.stringify(message).includes("late");
+          if (isPut) queueMicrotask(() => givingUp.abort());
+          return isPut;
+        });
+        cluster.world.crashCoordinator(FIRST);
+        await outcome(kv.put(KEY, "late", { signal: givingUp.signal }));
+        await sleep(2_200);
+        deliver();
+        await sleep(100);
+        return (await kv.get(KEY))?.text();
+      }),
+    withRule: "old",
+    withoutRule: "late",
+  },
+};

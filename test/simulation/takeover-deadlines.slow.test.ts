@@ -1,0 +1,126 @@
+// How long calls wait when the leader is lost (C22). The script `C22-outage` has the case in which
+// only a standby is alive.
+import { expect, test } from "vitest";
+import type { KvClient, StandardSchema } from "../../shared/client/client.ts";
+import { SEED } from "../support/seed.ts";
+import { delayTakeover, secondsToFail, withDefaults } from "./scripts/failovers.ts";
+import { A, B, C, FIRST, KEY, ScriptedCluster, SECOND } from "./scripts/script.ts";
+import { sleep } from "./workloads/application.ts";
+import { libraryClient } from "./workloads/library-client.ts";
+import { Process } from "./world/process.ts";
+
+async function simulate(use: (kv: KvClient, cluster: ScriptedCluster) => Promise<void>): Promise<void> {
+  const cluster = new ScriptedCluster(SEED, new Set(), {});
+  await withDefaults(cluster, (kv) => use(kv, cluster));
+}
+
+function freezeLeader(cluster: ScriptedCluster): void {
+  delayTakeover(cluster, 3_000);
+  cluster.world.leader?.process.pause();
+}
+
+function killNodes(cluster: ScriptedCluster): void {
+  for (const node of [A, B, C]) cluster.node(node).crash();
+}
+
+function killCoordinators({ world }: ScriptedCluster): void {
+  for (const coordinator of [FIRST, SECOND]) world.crashCoordinator(coordinator);
+}
+
+const OUTAGES: Record<string, (cluster: ScriptedCluster) => void> = {
+  "everything is dead": (cluster) => {
+    killNodes(cluster);
+    killCoordinators(cluster);
+  },
+  "everything is frozen": ({ world }) => {
+    for (const { process } of [...world.nodes.values(), ...world.coordinators.values()]) process.pause();
+  },
+  "only the coordinators are dead": killCoordinators,
+  "only the nodes are dead": killNodes,
+};
+
+test.each(Object.entries(OUTAGES))("puts fail within 2 s if %s", (_name, begin) =>
+  simulate(async (kv, cluster) => {
+    begin(cluster);
+    const seconds: unknown[] = [];
+    for (let puts = 0; puts < 5; puts++) seconds.push(await secondsToFail(kv.put(KEY, "new")));
+    expect(Math.max(...seconds.map(Number))).toBe(2);
+  }),
+);
+
+test("an explicit timeout holds in a takeover, also if it equals the default", () =>
+  simulate(async (kv, cluster) => {
+    const limits = { timeoutMs: 2_000 };
+    await using hasty = libraryClient(cluster.world, new Process("hasty", cluster.world.timers), limits.timeoutMs);
+    await hasty.put(KEY, "old");
+    await sleep(1_000); // so the add is not sent, and needs no lookup
+    freezeLeader(cluster);
+    const calls = [
+      kv.put(KEY, "new", limits),
+      kv.stream("log").add(1, limits),
+      kv.transaction((tx) => tx.put("other", "new"), limits),
+      hasty.put(KEY, "new"),
+      hasty.stream("log").add(1),
+    ];
+    expect(await Promise.all(calls.map(secondsToFail))).toEqual([2, 2, 2, 2, 2]);
+  }));
+
+test("one call's short timeout does not end the wait of another", () =>
+  simulate(async (kv, cluster) => {
+    delayTakeover(cluster, 3_000);
+    cluster.world.crashCoordinator(FIRST);
+    const calls = [kv.put("other", "new", { timeoutMs: 1_000 }), kv.put(KEY, "new")];
+    expect(await Promise.all(calls.map(secondsToFail))).toEqual([1, "ok"]);
+  }));
+
+test("a live copy waits through a takeover, and does not make its client unreachable", () =>
+  simulate(async (kv, cluster) => {
+    const copy = await kv.live();
+    const heal = cluster.drop(({ message }) => JSON.stringify(message["changes"] ?? "").includes("new"));
+    const written = await kv.put(KEY, "new");
+    delayTakeover(cluster, 3_000);
+    cluster.world.crashCoordinator(FIRST);
+    heal();
+    const calls = [copy.waitFor(written), kv.live()].map(secondsToFail);
+    await sleep(2_500);
+    expect(kv.isReachable).toBe(true);
+    expect(await Promise.all(calls)).toEqual(["ok", "ok"]);
+  }));
+
+const schema: StandardSchema<{ id: string }> = {
+  "~standard": { version: 1, validate: (value) => ({ value: value as { id: string } }) },
+};
+
+test("calls of several steps outlast a takeover", () =>
+  simulate(async (kv, cluster) => {
+    const items = kv.collection("items", { schema, indexes: { all: { sort: ["id"] } } });
+    await items.prepare();
+    await items.insertMany(["a", "b", "c", "d", "e"].map((id) => ({ id })));
+    freezeLeader(cluster);
+    await Promise.all([
+      items.list("all", {}, { limit: 1, filter: ({ id }) => id === "e" }),
+      kv.count(),
+      kv.count({ prefix: "orders~" }),
+      kv.getMany([KEY], { consistency: "all" }).then(([found]) => expect(found?.status).toBe("fulfilled")),
+      kv.stream("old").delete(),
+      kv.put("order", "1"),
+      kv.atomic().put("order", "2").add(kv.stream("log"), 1).commit(), // it waits for that put
+    ]);
+  }));
+
+test("close waits for a transaction through a takeover", () =>
+  simulate(async (kv, cluster) => {
+    freezeLeader(cluster);
+    const committed = secondsToFail(kv.transaction(async (tx) => tx.put("copy", (await tx.get(KEY))?.text() ?? "")));
+    await kv.close();
+    expect(await committed).toBe("ok");
+  }));
+
+test("a lock is renewed in time although a takeover has used most of its first lease", () =>
+  simulate(async (kv, cluster) => {
+    delayTakeover(cluster, 6_700);
+    cluster.world.crashCoordinator(FIRST);
+    await using lock = await kv.lock("job");
+    await sleep(5_000);
+    expect(lock.signal.aborted).toBe(false);
+  }));
