@@ -4,8 +4,12 @@
 // A transaction loads keys into a working set, runs commands on it, and commits the writes
 // atomically, on condition that the keys it read still have their versions. On a conflict,
 // `runOptimistically` runs it again.
+//
+// A connection's later requests for those keys wait for such a transaction, so its own requests are
+// unordered (C23). They do not wait for a command that only reads.
 import type { Entry, Level } from "../../../shared/client/client.ts";
 import { conflictingKey, retryConflicts, SERIALIZED } from "../../../shared/client/requests/retry-conflicts.ts";
+import { unordered } from "../../../shared/client/requests/unordered.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_BATCH_KEYS } from "../../../shared/limits.ts";
 import type { Reservation } from "../../../shared/net/memory-budget.ts";
@@ -42,13 +46,16 @@ export class RedisTransaction {
   /** Counts the values that it has loaded or derived, and the replies of its commands. */
   readonly reservation: Reservation;
   readonly #target: Target;
+  readonly #readOptions: { readonly consistency: Level };
   readonly #versions = new Map<string, string | null>();
   #loadedBytes = 0;
   #reservedDerivedBytes = 0;
   /** The first failed read, or exceeded limit. It prevents the commit. */
   #failure: unknown;
 
-  constructor(target: Target, reservation: Reservation) {
+  constructor(target: Target, reservation: Reservation, { isAwaited = false } = {}) {
+    const { consistency } = target;
+    this.#readOptions = isAwaited ? unordered({ consistency }) : { consistency };
     this.#target = target;
     this.reservation = reservation;
   }
@@ -63,9 +70,9 @@ export class RedisTransaction {
   }
 
   async #loadGroup(keys: readonly string[]): Promise<void> {
-    const { kv, consistency } = this.#target;
+    const { kv } = this.#target;
     try {
-      await Promise.all(keys.map((key) => kv.get(key, { consistency }).then((entry) => this.#loaded(key, entry))));
+      await Promise.all(keys.map((key) => kv.get(key, this.#readOptions).then((entry) => this.#loaded(key, entry))));
     } catch (error) {
       this.#failure ??= error;
       failedRead(error);
@@ -150,7 +157,7 @@ export class RedisTransaction {
         written.set(name, stored);
         atomic.put(name, stored, expiryOf(item));
       }
-      const committing = atomic.commit();
+      const committing = atomic.commit(unordered({}));
       await (changes.size === 0 ? committing.catch(failedRead) : committing);
     } finally {
       for (const [name, stored] of written) this.#target.warnings.measure(name, stored);
@@ -169,7 +176,7 @@ async function commitSingleKey(
   item: Item | null,
   version: string | null | undefined,
 ): Promise<void> {
-  const options = { consistency, ifVersion: version ?? undefined };
+  const options = unordered({ consistency, ifVersion: version ?? undefined });
   if (item === null) {
     if (version !== null) await kv.delete(key, options);
     return;
@@ -225,7 +232,7 @@ export async function runOptimistically<Result>(
 ): Promise<Result | null> {
   const place = target.conflicts.place();
   const attempt = async (reservation: Reservation): Promise<Result | null> => {
-    const tx = new RedisTransaction(target, reservation);
+    const tx = new RedisTransaction(target, reservation, { isAwaited: true });
     const result = await action(tx).finally(() => tx.check());
     await place.giveWay(tx.workingSet.changedKeys);
     try {

@@ -7,13 +7,16 @@
 // - There is no retry once a later operation has taken effect, or a later write may have because
 //   its reply was lost. A retried write would undo it, and a retried read would return it.
 //
-// Two reads never conflict.
+// Two reads never conflict. An unordered operation (C23) is exempt from the last rule.
 
 import { GenerationalMap } from "../../generational-map.ts";
 import type { AtomicRequest } from "../../protocol/atomic.ts";
 
-/** Whether a key is the only one of its operation, or else what its transaction does with it. */
-type KeyRole = "alone" | "changed" | "checked";
+/**
+ * Whether a key is the only one of its operation, or else what its transaction does with it. For an
+ * unordered operation, neither matters.
+ */
+type KeyRole = "alone" | "changed" | "checked" | "unordered";
 
 export class KeyOrder {
   /** The last place in the queue of each key. A key without running operations has no entry. */
@@ -34,6 +37,12 @@ export class KeyOrder {
     return new JointPlace(
       [...roles].map(([key, role]) => this.enter(prefix + key, changes.length > 0, roles.size > 1 ? role : "alone")),
     );
+  }
+
+  /** For an unordered commit. The reads behind its checks have followed the earlier operations. */
+  enterChanged({ changes }: AtomicRequest): Place {
+    const keys = new Set(changes.map(({ key }) => key));
+    return new JointPlace([...keys].map((key) => this.enter(key, true, "unordered")));
   }
 
   /** Whether the key has running operations. */
@@ -145,7 +154,7 @@ class KeyPlace implements Place {
   }
 
   get overtaken(): boolean {
-    return this.queue?.hasOvertaken(this) === true;
+    return this.role !== "unordered" && this.queue?.hasOvertaken(this) === true;
   }
 
   /**

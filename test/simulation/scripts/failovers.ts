@@ -85,4 +85,34 @@ export const FAILOVER_SCRIPTS: Scripts = {
     withRule: "old",
     withoutRule: "late",
   },
+
+  // The leader dies before it reads two commits that share a counter.
+  C23: {
+    run: (cluster) =>
+      withDefaults(cluster, async (kv) => {
+        cluster.drop(({ from, to }) => from === APPLICATION && to === FIRST);
+        const order = (id: string): Promise<void> =>
+          kv.transaction((tx) => {
+            tx.put(id, "paid");
+            tx.increment("orders");
+          });
+        const outcomes = [order("first"), order("second")].map(outcome);
+        await sleep(50);
+        cluster.world.crashCoordinator(FIRST);
+        return await Promise.all(outcomes);
+      }),
+    withRule: ["ok", "ok"],
+    withoutRule: ["unknown", "ok"],
+  },
+
+  // A put waits behind a bulk read of its key.
+  "C23-follows": {
+    run: (cluster) =>
+      withDefaults(cluster, async (kv) => {
+        await Promise.all([kv.getMany([KEY]), kv.put(KEY, "earlier"), kv.transaction((tx) => tx.put(KEY, "later"))]);
+        return (await kv.get(KEY))?.text();
+      }),
+    withRule: "later",
+    withoutRule: "earlier",
+  },
 };

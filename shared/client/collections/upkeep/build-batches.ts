@@ -17,6 +17,7 @@ import { definitionKey, entriesOf, parseKey, type StoredIndex } from "../format.
 import type { Store } from "../store.ts";
 import { textOf } from "../views.ts";
 import { CONCURRENT_VISITS } from "../walk.ts";
+import { unordered } from "../../requests/unordered.ts";
 
 export interface Build {
   readonly store: Store;
@@ -94,5 +95,5 @@ async function commit({ store, seen, limits }: Build, batch: readonly Unindexed[
     // A sorted entry has the id in its key, so it cannot belong to another record.
     for (const [key, { unique }] of entries) atomic.put(key, id, { ifAbsent: unique, ...expiry });
   }
-  await atomic.commit(limitsOf(limits));
+  await atomic.commit(unordered(limitsOf(limits)));
 }

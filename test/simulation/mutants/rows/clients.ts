@@ -24,6 +24,8 @@ export const CLIENTS: Table = {
   "shared/client/requests/per-key-ordering.ts": [
     ["C3-checked", "number < lostCheck", "false"],
     ["C3-retry", "this.queue?.hasOvertaken(this)", "false"],
+    ["C23", 'this.role !== "unordered"', "true"],
+    ["C23-follows", "new JointPlace(<<[...keys]>>", "[]"],
   ],
   "shared/client/connection/takeover.ts": [
     ["C22", "!this.#isUnderWay", "true"],
