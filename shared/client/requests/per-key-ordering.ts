@@ -3,6 +3,7 @@
 // The coordinator executes the requests of a connection in order, so they can be pipelined. Only a
 // retry or a second connection can reorder them. So:
 // - An operation waits while an earlier one on its key is unsent, or uses another connection.
+// - A write waits for the answers to earlier reads, so that those can be retried (C24).
 // - A retry waits until no later operation on its key is in flight.
 // - There is no retry once a later operation has taken effect, or a later write may have because
 //   its reply was lost. A retried write would undo it, and a retried read would return it.
@@ -17,6 +18,9 @@ import type { AtomicRequest } from "../../protocol/atomic.ts";
  * unordered operation, neither matters.
  */
 type KeyRole = "alone" | "changed" | "checked" | "unordered";
+
+/** A key with more running writes is busy: it needs its pipeline, so they do not wait for reads. */
+const WAITING_WRITES_MAX = 8;
 
 export class KeyOrder {
   /** The last place in the queue of each key. A key without running operations has no entry. */
@@ -150,7 +154,7 @@ class KeyPlace implements Place {
     if (this.earlier === null) return;
     this.earlier.later = this;
     this.queue = this.earlier.queue ??= new OrderingQueue(this.earlier);
-    if (writes) this.queue.writes++;
+    if (writes && ++this.queue.writes > WAITING_WRITES_MAX) this.queue.busyFrom ??= this.number;
   }
 
   get overtaken(): boolean {
@@ -240,6 +244,8 @@ class OrderingQueue {
   writes: number;
   /** How many of them wait to be woken. */
   waiting: number;
+  /** The number of the write that has made the key busy. It stays so until its queue is empty. */
+  busyFrom: number | undefined;
   #first: KeyPlace | null;
   #inFlight = 0;
   /**
@@ -264,12 +270,21 @@ class OrderingQueue {
   }
 
   maySend(place: KeyPlace, connection: object): boolean {
+    if (this.#awaitsRead(place, connection)) return false;
     if (!this.mayConflict(place) || this.#isNext(place, connection)) return true;
     for (let other = place.earlier; other !== null; other = other.earlier)
       if ((place.writes || other.writes) && other.connection !== connection) return false;
     for (let other = place.later; other !== null; other = other.later)
       if ((place.writes || other.writes) && other.connection !== null) return false;
     return true;
+  }
+
+  /** A leader in this process cannot die before its client, so it loses no answer. */
+  #awaitsRead({ writes, number, earlier }: KeyPlace, connection: { readonly isLocal?: boolean }): boolean {
+    if (!writes || connection.isLocal === true || number >= (this.busyFrom ?? Infinity)) return false;
+    for (let other = earlier; other !== null; other = other.earlier)
+      if (!other.writes && other.role !== "unordered") return true;
+    return false;
   }
 
   #isNext({ earlier }: KeyPlace, connection: object | null): boolean {

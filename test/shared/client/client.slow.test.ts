@@ -143,15 +143,16 @@ test("C8: the retry of a lost write has a version that the leader had given out 
   expect(server.of("put").map(({ firstAfter }) => firstAfter)).toEqual([undefined, undefined, version]);
 });
 
-test("a lost read is not repeated if the client has sent a write behind it that was lost, too", async () => {
+test("on a busy key, a lost read is not repeated if the client has sent a write behind it that was lost, too", async () => {
   const answers = memory();
   const server = await start((asked) => {
-    const isLost = server.asked.length <= 3; // the leader carries them out, and dies
+    const isLost = server.asked.length <= 10; // the leader carries them out, and dies
     answers(isLost ? { ...asked, answer: () => {} } : asked);
-    if (server.asked.length === 3) asked.cut();
+    if (server.asked.length === 10) asked.cut();
   });
   const kv = await client(server.address);
-  const [first, read, second] = await Promise.allSettled([kv.put("k", "1"), kv.get("k"), kv.put("k", "2")]);
+  const earlier = Promise.all(Array.from({ length: 8 }, () => kv.put("k", "1")));
+  const [first, read, second] = await Promise.allSettled([earlier, kv.get("k"), kv.put("k", "2")]);
   expect([first.status, second.status]).toEqual(["fulfilled", "fulfilled"]);
   expect(read).toMatchObject({ status: "rejected", reason: { code: "LOST", retryable: true } });
   expect((await kv.get("k"))?.text()).toBe("2");
@@ -506,7 +507,7 @@ test("one signal aborts any number of operations, and each error says so", async
   const controller = new AbortController();
   const { signal } = controller;
   const reads = Array.from({ length: 20 }, (_, index) => failure(kv.get(`k${index}`, { signal })));
-  const put = failure(kv.put("k0", "1", { signal }));
+  const put = failure(kv.put("other", "1", { signal }));
   await until("all are sent", () => server.of("get").length + server.of("put").length === 21);
   controller.abort();
   for (const error of await Promise.all([...reads, put, failure(kv.get("late", { signal }))]))

@@ -2,6 +2,7 @@
 import { setImmediate as nextIteration } from "node:timers/promises";
 import { attempt, type KvClient } from "../../../shared/client/client.ts";
 import { KvError } from "../../../shared/errors.ts";
+import { constantId } from "../mutants/thresholds.ts";
 import { sleep } from "../workloads/application.ts";
 import { libraryClient } from "../workloads/library-client.ts";
 import { Process } from "../world/process.ts";
@@ -9,6 +10,8 @@ import { installVirtualTime } from "../world/virtual-time.ts";
 import { B, C, FIRST, KEY, type ScriptedCluster, type Scripts, SECOND, writes } from "./script.ts";
 
 export const CLIENT = "client";
+/** Only on a busy key is a write sent behind an unanswered read (C24). */
+const EVERY_KEY_BUSY = { [constantId("shared/client/requests/per-key-ordering.ts", "WAITING_WRITES_MAX")]: 0 };
 
 /** Runs a connected client on the virtual clock. @returns the result of `use` */
 export async function withClient(
@@ -51,6 +54,7 @@ export function outcomeOf(error: KvError): string {
 export const CLIENT_LIBRARY_SCRIPTS: Scripts = {
   // The leader executes a get and the put behind it, and dies before its responses arrive.
   "C3-retry": {
+    thresholds: EVERY_KEY_BUSY,
     run(cluster) {
       cluster.startStandby();
       return withClient(cluster, async (kv) => {
@@ -70,6 +74,7 @@ export const CLIENT_LIBRARY_SCRIPTS: Scripts = {
   // A get shares its turn with the put behind it. The leader is deposed before it learns the
   // result.
   "C3-deposed": {
+    thresholds: EVERY_KEY_BUSY,
     run(cluster) {
       cluster.startStandby();
       return withClient(cluster, async (kv) => {

@@ -115,4 +115,18 @@ export const FAILOVER_SCRIPTS: Scripts = {
     withRule: "later",
     withoutRule: "earlier",
   },
+
+  // The leader dies before its answer to a get arrives. A put of that key follows the get.
+  C24: {
+    run: (cluster) =>
+      withDefaults(cluster, async (kv) => {
+        cluster.drop(({ from, to }) => from === FIRST && to === APPLICATION);
+        const results = [kv.get(KEY).then((entry) => entry?.text(), outcomeOf), outcome(kv.put(KEY, "new"))];
+        await sleep(50);
+        cluster.world.crashCoordinator(FIRST);
+        return await Promise.all(results);
+      }),
+    withRule: ["old", "ok"],
+    withoutRule: ["unknown", "ok"],
+  },
 };

@@ -27,15 +27,34 @@ test("operations on other keys never wait, and reads do not wait for reads", () 
 
 test("a read that takes another connection waits until earlier writes are settled", () => {
   const order = new KeyOrder();
-  const [a, b, c] = [order.enter("k", write), order.enter("k", read), order.enter("k", write)];
+  const [a, b, c] = [order.enter("k", write), order.enter("k", write), order.enter("k", read)];
   for (const place of [a, b, c]) {
     expect(place.maySend(one)).toBe(true);
     place.sent(one);
   }
   const d = order.enter("k", read);
   expect(d.maySend(two)).toBe(false);
-  for (const place of [a, c]) place.leave("effect");
+  for (const place of [a, b]) place.leave("effect");
   expect(d.maySend(two)).toBe(true);
+});
+
+test("a write waits for the answer to an earlier read, unless the leader is in this process", () => {
+  const maySend = [one, { isLocal: true }].map((connection) => {
+    const order = new KeyOrder();
+    order.enter("k", read).sent(connection);
+    return order.enter("k", write).maySend(connection);
+  });
+  expect(maySend).toEqual([false, true]);
+});
+
+test("the ninth running write of a key does not wait for a read", () => {
+  const maySend = [7, 8].map((running) => {
+    const order = new KeyOrder();
+    for (let sent = 0; sent < running; sent++) order.enter("k", write).sent(one);
+    order.enter("k", read).sent(one);
+    return order.enter("k", write).maySend(one);
+  });
+  expect(maySend).toEqual([false, true]);
 });
 
 test("a write is retried only when no later one is in flight", () => {

@@ -26,6 +26,7 @@ export const CLIENTS: Table = {
     ["C3-retry", "this.queue?.hasOvertaken(this)", "false"],
     ["C23", 'this.role !== "unordered"', "true"],
     ["C23-follows", "new JointPlace(<<[...keys]>>", "[]"],
+    ["C24", "this.#awaitsRead(place, connection)", "false"],
   ],
   "shared/client/connection/takeover.ts": [
     ["C22", "!this.#isUnderWay", "true"],
