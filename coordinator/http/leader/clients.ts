@@ -13,10 +13,10 @@ import type { IncomingMessage } from "node:http";
 import { KvClient } from "../../../shared/client/client.ts";
 import { LeaderFinder } from "../../../shared/client/connection/leader-finder.ts";
 import { type OpenSession, openSession } from "../../../shared/client/connection/session.ts";
-import { OperationIds } from "../../../shared/client/requests/operation-ids.ts";
 import type { RetryContext } from "../../../shared/client/requests/retry-loop.ts";
 import { RetryBudget } from "../../../shared/client/requests/retry.ts";
 import { KvError } from "../../../shared/errors.ts";
+import type { Grant } from "../../../shared/model/applications.ts";
 import { DEADLINE_MS_DEFAULT } from "../../../shared/limits.ts";
 import type { Credentials } from "../../../shared/net/auth.ts";
 import { tokenIn } from "../../../shared/net/http-auth.ts";
@@ -35,7 +35,7 @@ const IDLE_MS = 10_000;
 const FORWARDED_MS_DEFAULT = 5_000;
 
 interface SharedClient extends RetryContext {
-  readonly ids: OperationIds;
+  readonly grant: Grant | undefined;
   readonly leases: Set<AbortController>;
   kv?: KvClient;
   idle?: NodeJS.Timeout;
@@ -126,7 +126,7 @@ export class LibraryClients {
       return session;
     };
     const finder = new LeaderFinder([HERE], {}, open);
-    const client: SharedClient = { finder, budget: new RetryBudget(), ids: new OperationIds(grant), leases: new Set() };
+    const client: SharedClient = { finder, budget: new RetryBudget(), grant, leases: new Set() };
     this.#clients.set(id, client);
     return client;
   }

@@ -6,6 +6,7 @@
 
 import { checkFitsLine } from "../../../shared/client/connection/line-fit.ts";
 import type { Session } from "../../../shared/client/connection/session.ts";
+import { OperationIds } from "../../../shared/client/requests/operation-ids.ts";
 import { KeyOrder } from "../../../shared/client/requests/per-key-ordering.ts";
 import { RetryLoop } from "../../../shared/client/requests/retry-loop.ts";
 import { retryTransient } from "../../../shared/client/requests/retry-transient.ts";
@@ -33,10 +34,12 @@ const NOT_SENT: readonly unknown[] = ["NOT_LEADER", "NO_LEADER", "SHUTTING_DOWN"
 export function openAtLeader(lease: Lease, valueBytesMax: number): OpenLocal {
   return (answered) => {
     const order = new KeyOrder();
+    // Only the writes of one HTTP request have an order, so each request has ids of its own (C25).
+    const ids = new OperationIds(lease.client.grant);
     let ownSession: Session | undefined;
     const ask = async (message: Message, onProgress: (line: object) => void): Promise<object> => {
       checkFitsLine(message, valueBytesMax);
-      if (isBatchable(message.op) || message.op === "scan") return await retried(lease, message, order);
+      if (isBatchable(message.op) || message.op === "scan") return await retried(lease, message, order, ids);
       const call = (session: Session): Promise<object> => callOnce(lease, (ownSession = session), message, onProgress);
       return await withLeader(lease, call, message.timeoutMs);
     };
@@ -61,10 +64,15 @@ function refusalOf(thrown: unknown): object {
   return errorAnswer(new KvError(thrown.code, thrown.message, details));
 }
 
-async function retried({ client, ending, ...lease }: Lease, asked: Message, order: KeyOrder): Promise<object> {
+async function retried(
+  { client, ending, ...lease }: Lease,
+  asked: Message,
+  order: KeyOrder,
+  ids: OperationIds,
+): Promise<object> {
   // The session gives each attempt the time that is left.
   const { timeoutMs = lease.timeoutMs, ...fields } = asked;
-  const message = (mayChange(asked) ? { ...fields, operation: client.ids.next() } : fields) as Message;
+  const message = (mayChange(asked) ? { ...fields, operation: ids.next("#") } : fields) as Message;
   const key = "key" in message ? message.key : undefined;
   const place = key === undefined ? null : order.enter(key, mayChange(message));
   const deadline = { deadlineAtMs: monotonicMs() + timeoutMs, signal: ending.signal };

@@ -83,7 +83,7 @@ export class CoordinatorConnection {
     const session = await this.open();
     const hidden = new HiddenPrefix(hiddenPrefix(session.hello.grant));
     this.#ids ??= new OperationIds(session.hello.grant);
-    const request = hidden.request(mayChange(message) ? { ...message, operation: this.#ids.next() } : message);
+    const request = hidden.request(mayChange(message) ? { ...message, operation: this.#ids.next(":") } : message);
     if (request.op === "atomic") checkFitsLine(request, session.hello.valueBytesMax);
     const send = (to: Session): Promise<AnswerTo<Op>> =>
       to.call(fitted(request, to.hello), options.onProgress, limitsOf(request));

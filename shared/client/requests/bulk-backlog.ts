@@ -11,6 +11,8 @@ export interface BulkOperation {
   /** With the client's prefix. */
   readonly key: string;
   readonly writes: boolean;
+  /** That of its operation id, until it starts. */
+  number: number | undefined;
   /** Size of its value. */
   readonly units: number;
   /** Never throws or rejects. Resolves when the operation has ended. */

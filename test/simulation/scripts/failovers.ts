@@ -6,7 +6,7 @@ import { Process } from "../world/process.ts";
 import { outcomeOf, withClient } from "./client-library.ts";
 import { A, B, C, FIRST, KEY, type ScriptedCluster, type Scripts, SECOND } from "./script.ts";
 
-const APPLICATION = "application";
+export const APPLICATION = "application";
 
 /** Starts a standby, and runs a connected client without a `timeoutMs`. */
 export function withDefaults(cluster: ScriptedCluster, use: (kv: KvClient) => Promise<unknown>): Promise<unknown> {
@@ -128,5 +128,27 @@ export const FAILOVER_SCRIPTS: Scripts = {
       }),
     withRule: ["old", "ok"],
     withoutRule: ["unknown", "ok"],
+  },
+
+  // A put at level `all` is refused while C is down, and the append behind it is applied. Both
+  // answers are lost.
+  C25: {
+    run: (cluster) =>
+      withDefaults(cluster, async (kv) => {
+        cluster.node(C).crash();
+        await sleep(2_000);
+        await kv.put(KEY, "old");
+        const deliverAgain = cluster.drop(({ from, to }) => from === FIRST && to === APPLICATION);
+        const ended = Promise.allSettled([kv.put(KEY, "new", { consistency: "all" }), kv.append(KEY, "er")]);
+        await sleep(50);
+        cluster.node(C).start();
+        await sleep(1_500);
+        for (const connection of cluster.world.network.connectionsOf(APPLICATION)) connection.break();
+        deliverAgain();
+        await ended;
+        return (await kv.get(KEY))?.text();
+      }),
+    withRule: "older",
+    withoutRule: "new",
   },
 };

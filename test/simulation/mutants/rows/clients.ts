@@ -28,6 +28,7 @@ export const CLIENTS: Table = {
     ["C23-follows", "new JointPlace(<<[...keys]>>", "[]"],
     ["C24", "this.#awaitsRead(place, connection)", "false"],
   ],
+  "shared/client/requests/operation.ts": [["C25", '"!" : <<"#">>', '"!"']],
   "shared/client/connection/takeover.ts": [
     ["C22", "!this.#isUnderWay", "true"],
     ["C22-outage", "if (<<this.#hasFailed>>)", "false"],
