@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import type { KvClient, StandardSchema } from "../../shared/client/client.ts";
 import { SEED } from "../support/seed.ts";
-import { delayTakeover, secondsToFail, withDefaults } from "./scripts/failovers.ts";
+import { APPLICATION, delayTakeover, secondsToFail, withDefaults } from "./scripts/failovers.ts";
 import { A, B, C, FIRST, KEY, ScriptedCluster, SECOND } from "./scripts/script.ts";
 import { sleep } from "./workloads/application.ts";
 import { libraryClient } from "./workloads/library-client.ts";
@@ -123,4 +123,18 @@ test("a lock is renewed in time although a takeover has used most of its first l
     await using lock = await kv.lock("job");
     await sleep(5_000);
     expect(lock.signal.aborted).toBe(false);
+  }));
+
+test("a client leaves a frozen leader that owes it only the answer to a ping", () =>
+  simulate(async (kv, cluster) => {
+    await sleep(1_000); // so the put waits for a ping
+    const deliver = cluster.hold(({ from, to }) => from === FIRST && to === APPLICATION);
+    const read = kv.get("other", { consistency: "all" });
+    await sleep(50);
+    freezeLeader(cluster);
+    const written = secondsToFail(kv.put(KEY, "new"));
+    await sleep(10);
+    deliver();
+    await read;
+    expect(await written).toBe("ok");
   }));

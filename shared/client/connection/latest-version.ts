@@ -37,6 +37,11 @@ export class LatestVersion {
     return this.#epoch;
   }
 
+  /** Whether the leader owes the answer to a ping, for which writes may be waiting. */
+  get isPinging(): boolean {
+    return this.#isPinging;
+  }
+
   /** Call it when the hello is answered. Otherwise the version always counts as recent. */
   refreshWith(ping: Ping): void {
     this.#ping = ping;
