@@ -100,7 +100,7 @@ export const CLIENT_LIBRARY_SCRIPTS: Scripts = {
       cluster.startStandby();
       return withClient(cluster, async (kv) => {
         await using other = libraryClient(world, new Process("other", world.timers), 10_000);
-        await other.increment("visits");
+        await other.put("visits", "1");
         await sleep(1_000);
         cluster.drop(({ from, to }) => from === CLIENT && to === FIRST);
         const counted = kv.increment("visits").then(({ value }) => value, outcomeOf);
@@ -120,7 +120,7 @@ export const CLIENT_LIBRARY_SCRIPTS: Scripts = {
       return withClient(cluster, async (kv) => {
         await kv.get(KEY);
         await using other = libraryClient(world, new Process("other", world.timers), 10_000);
-        await Promise.all([other.increment("visits"), other.increment("orders")]);
+        await Promise.all([other.put("visits", "1"), other.put("orders", "1")]);
         await sleep(1_000);
         world.leader?.stop();
         await sleep(50);
