@@ -53,6 +53,14 @@ test.each([
   expect([cluster.must(retry)["value"], cluster.get()]).toEqual(["5", "1"]);
 });
 
+test("a write without an id, as from REST, leaves no gap", () => {
+  const cluster = newCluster();
+  const retry = { op: "increment", key: KEY, operation: "ann#1", ...retryFields(cluster) };
+  cluster.increment();
+  cluster.failOver();
+  expect(cluster.must(retry)["value"]).toBe("2");
+});
+
 test("thousands of retries with the longest ids and counters share a few pages of receipts", () => {
   const cluster = newCluster();
   const start = -(2n ** 63n);

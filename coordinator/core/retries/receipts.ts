@@ -52,20 +52,17 @@ export function hasKnownOrder(operation: string): boolean {
 /** The latest write of each client to one key. */
 export class ClientOrder {
   readonly #latest = new Map<string, number>();
-  /** Such as the commit of a stream, which any client may have sent. */
-  #hasAnonymous = false;
 
   add(operation: string): void {
     const [, client, , number] = NUMBERED_ID.exec(operation) ?? [];
-    if (client === undefined) this.#hasAnonymous = true;
-    else this.#latest.set(client, Math.max(Number(number), this.#latest.get(client) ?? 0));
+    if (client !== undefined) this.#latest.set(client, Math.max(Number(number), this.#latest.get(client) ?? 0));
   }
 
   /** C3: its first attempt may have been refused, and the next write of its client applied. */
   mayBeOvertaken(operation: string): boolean {
     const [, client = "", mark, number] = NUMBERED_ID.exec(operation) ?? [];
     if (mark !== "#") return mark !== "!";
-    return this.#hasAnonymous || (this.#latest.get(client) ?? 0) > Number(number);
+    return (this.#latest.get(client) ?? 0) > Number(number);
   }
 }
 

@@ -73,7 +73,6 @@ export const RECEIPT_SCRIPTS: Scripts = {
 
   "C21-order": overtakenDelete("ann#9", "ann#10"),
   "C21-old-id": overtakenDelete("ann:2", "ann:1"),
-  "C21-anonymous": overtakenDelete("ann#1", "f3a9"),
 
   // Two retries wait behind a refused one, and arrive in the wrong order.
   "C21-batch": {

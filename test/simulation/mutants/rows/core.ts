@@ -159,7 +159,6 @@ export const CORE: Table = {
   "coordinator/core/retries/receipts.ts": [
     ["C21-abandoned", "compare(origin, this.oldest) !== 0", "false"],
     ["C21-old-id", 'return <<mark !== "!">>', "false"],
-    ["C21-anonymous", "return <<this.#hasAnonymous>> ||", "false"],
   ],
   "coordinator/core/retries/retry-batch.ts": [["C21-batch", "applied.mayBeOvertaken(retry.operation)", "false"]],
   "coordinator/core/sequencer/in-doubt.ts": [["M3-limit", "this.rewrites", "0"]],
