@@ -79,7 +79,7 @@ export const EVERYDAY_CALLS: Readonly<Record<string, (kv: KvClient, client: numb
       for await (const { count } of items.all()) sum += count;
       return sum;
     };
-    return { call: (number) => items.update(`${number}`, plusOne), applied };
+    return { call: (number) => items.update(`${number % CALLS}`, plusOne), applied };
   },
   "update of a hot record": async (kv) => {
     const items = await itemsOf(kv, 1);
@@ -126,6 +126,7 @@ export const EVERYDAY_CALLS: Readonly<Record<string, (kv: KvClient, client: numb
   },
   "rate limit": (kv) => {
     const store = new RateLimitStore(kv);
+    store.init({ windowMs: 3_600_000 });
     return {
       call: async () => (await store.increment("ann")).totalHits,
       applied: async () => (await store.get("ann"))?.totalHits,

@@ -49,6 +49,7 @@ export const GROUPS: Readonly<Record<string, readonly string[]>> = {
     "cluster/counts.",
     "cluster/disk/healing.",
     "cluster/disk/stale-copy.",
+    "cluster/failover/everyday.",
     "cluster/failover/repair.",
     "cluster/failover/rest.",
     "cluster/failover/shell.",

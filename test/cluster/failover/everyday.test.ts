@@ -1,0 +1,70 @@
+// 32 busy callers live through failovers of real processes, and through a rolling upgrade.
+import { afterEach, expect, test } from "vitest";
+import { connect } from "../../../shared/client/client.ts";
+import { BusyCallers } from "../../support/load/busy-callers.ts";
+import { longTest } from "../../support/long.ts";
+import { IMPATIENT, PATIENT } from "../../support/patient.ts";
+import { until } from "../../support/polling.ts";
+import { closeEverything } from "../../support/processes/cluster-checks.ts";
+import { ClusterProcess } from "../../support/processes/cluster-process.ts";
+import { buildRelease, hasReleases, PREVIOUS_RELEASE } from "../../support/processes/release.ts";
+
+afterEach(() => closeEverything());
+
+/** The leader then restarts as a standby. */
+async function failOver(cluster: ClusterProcess, callers: BusyCallers, signal: NodeJS.Signals): Promise<void> {
+  await cluster.standbys(1);
+  await callers.progress();
+  const leader = await cluster.leader();
+  const standby = cluster.coordinatorNames.find((name) => name !== leader)!;
+  cluster.coordinatorOf(leader).child.kill(signal);
+  await until("the standby to lead", async () => (await cluster.roleOf(standby)) === "leader");
+  await callers.progress();
+  await cluster.killCoordinator(leader);
+  await cluster.startCoordinator(leader);
+}
+
+test("the death of the leader leaves no outcome unknown", async () => {
+  const cluster = await ClusterProcess.start({ coordinators: 2 });
+  await using kv = await connect(cluster.addresses, PATIENT);
+  await using callers = await BusyCallers.start([kv, kv]);
+  for (let kills = 0; kills < 2; kills++) await failOver(cluster, callers, "SIGKILL");
+  const { errors, miscounted } = await callers.stop();
+  // On a slow machine, a lock's own times can run out.
+  expect([...errors.filter((error) => !error.includes(" lock: ")), ...miscounted]).toEqual([]);
+});
+
+// A slow machine can exceed the default timeout, so the errors are only printed.
+longTest("default options outlast ten kills and ten freezes", async () => {
+  const cluster = await ClusterProcess.start({ coordinators: 2, ...IMPATIENT });
+  await using kv = await connect(cluster.addresses);
+  await using callers = await BusyCallers.start([kv, kv]);
+  for (let round = 0; round < 10; round++)
+    for (const signal of ["SIGKILL", "SIGSTOP"] as const) await failOver(cluster, callers, signal);
+  const { calls, errors, miscounted } = await callers.stop();
+  console.log([`${errors.length} errors in ${calls} calls`, ...errors].join("\n"));
+  expect(miscounted).toEqual([]);
+});
+
+test.skipIf(!hasReleases())("a rolling upgrade applies nothing twice, also if leaders die in it", async () => {
+  const old = buildRelease(PREVIOUS_RELEASE);
+  const cluster = await ClusterProcess.start({ build: old, coordinators: 2 });
+  await using one = await connect(cluster.addresses, PATIENT);
+  await using other = await connect(cluster.addresses, PATIENT);
+  await using callers = await BusyCallers.start([one, other]);
+  const upgradeNode = async (id: string): Promise<void> => {
+    cluster.build = undefined;
+    await cluster.kill(id, "SIGTERM");
+    await cluster.startNode(id);
+    await cluster.healthy();
+  };
+  await upgradeNode("A");
+  // Leaders of both releases follow each other, over nodes of both.
+  for (const build of [undefined, old, undefined]) {
+    cluster.build = build;
+    await failOver(cluster, callers, "SIGKILL");
+  }
+  for (const id of ["B", "C"]) await upgradeNode(id);
+  await failOver(cluster, callers, "SIGTERM");
+  expect((await callers.stop()).miscounted).toEqual([]);
+});
