@@ -1,6 +1,9 @@
 // 32 busy callers live through failovers of real processes, and through a rolling upgrade.
-import { afterEach, expect, test } from "vitest";
+import { afterEach, expect, onTestFinished, test } from "vitest";
+import { RedisServer } from "../../../coordinator/redis/server.ts";
 import { connect } from "../../../shared/client/client.ts";
+import { NO_SECURITY } from "../../../shared/net/security.ts";
+import { ask } from "../../coordinator/redis/talk.ts";
 import { BusyCallers } from "../../support/load/busy-callers.ts";
 import { longTest } from "../../support/long.ts";
 import { IMPATIENT, PATIENT } from "../../support/patient.ts";
@@ -12,7 +15,11 @@ import { buildRelease, hasReleases, PREVIOUS_RELEASE } from "../../support/proce
 afterEach(() => closeEverything());
 
 /** The leader then restarts as a standby. */
-async function failOver(cluster: ClusterProcess, callers: BusyCallers, signal: NodeJS.Signals): Promise<void> {
+async function failOver(
+  cluster: ClusterProcess,
+  callers: Pick<BusyCallers, "progress">,
+  signal: NodeJS.Signals,
+): Promise<void> {
   await cluster.standbys(1);
   await callers.progress();
   const leader = await cluster.leader();
@@ -32,6 +39,32 @@ test("the death of the leader leaves no outcome unknown", async () => {
   const { errors, miscounted } = await callers.stop();
   // On a slow machine, a lock's own times can run out.
   expect([...errors.filter((error) => !error.includes(" lock: ")), ...miscounted]).toEqual([]);
+});
+
+test("the Redis port counts each increment of a hot key once when the leader dies", async () => {
+  const cluster = await ClusterProcess.start({ coordinators: 2 });
+  await using kv = await connect(cluster.addresses, PATIENT);
+  const redis = await RedisServer.start({ host: "127.0.0.1", port: 0, kv, security: NO_SECURITY, log: () => {} });
+  onTestFinished(() => redis.stop());
+  const port = Number(redis.address.split(":")[1]);
+  const replies = { "INCR visits": [] as unknown[], "HINCRBY page views 1": [] as unknown[] };
+  const stop = new AbortController();
+  const callers = Object.entries(replies).flatMap(([command, counts]) =>
+    Array.from({ length: 8 }, async () => {
+      while (!stop.signal.aborted) counts.push(...(await ask(port, command, command, command)));
+    }),
+  );
+  const progress = async (): Promise<void> => {
+    const before = replies["INCR visits"].length;
+    await until("more increments", async () => replies["INCR visits"].length > before + 100);
+  };
+  for (let kills = 0; kills < 3; kills++) await failOver(cluster, { progress }, "SIGKILL");
+  stop.abort();
+  await Promise.all(callers);
+  for (const counts of Object.values(replies)) {
+    expect(counts.filter((count) => typeof count !== "number")).toEqual([]);
+    expect(counts.toSorted((a, b) => Number(a) - Number(b))).toEqual(counts.map((_, index) => index + 1));
+  }
 });
 
 // A slow machine can exceed the default timeout, so the errors are only printed.
