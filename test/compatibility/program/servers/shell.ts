@@ -69,6 +69,13 @@ function commandsOf(table: string): string[] {
   return table.trim().split(/ \| |\n/);
 }
 
+/** `check` and `repair` examine keys concurrently, and report them as they finish. */
+function withSortedProblems(document: unknown): unknown {
+  const { problems, mended } = document as { problems?: { key: string }[]; mended?: { key: string }[] };
+  for (const list of [problems, mended]) list?.sort((one, other) => one.key.localeCompare(other.key));
+  return document;
+}
+
 export async function useShell({ access }: Cluster): Promise<void> {
   writeFileSync("value.txt", NON_ASCII);
   writeFileSync("json.tsv", "key\tvalue\na\t{\\n}\n");
@@ -100,7 +107,8 @@ export async function useShell({ access }: Cluster): Promise<void> {
     await ask(`shell atomic with ${check}`, async () =>
       linesOf(await outputOf(`atomic --json\n${check}\nput fresh 1\nincr n\ndel empty\ncommit`)),
     );
-  for (const line of commandsOf(RECORDS)) await ask(`shell ${line}`, () => documentsOf(line));
+  for (const line of commandsOf(RECORDS))
+    await ask(`shell ${line}`, async () => (await documentsOf(line)).map(withSortedProblems));
   await ask("shell exit", () => {
     useShellCommand(["exit"]);
     shell.child.stdin.write("exit\n");
