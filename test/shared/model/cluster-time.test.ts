@@ -130,6 +130,26 @@ describe("a leader's time", () => {
     expect(leader.known).toBe(true);
   });
 
+  test("stays unknown after a sleep if two rounds have the same time", () => {
+    const leader = leaderWith(ALL);
+    wallTime = HOUR;
+    leader.adjust(0, CLOCKS);
+    for (const node of NODES) leader.recordReport(node, { wallTime: 13 * HOUR }, 0, CLOCKS);
+    leader.adjust(0, CLOCKS);
+    expect(leader.known).toBe(false);
+  });
+
+  test("waits half a second for a dead node after its own clock was set", () => {
+    const leader = leaderWith(ALL);
+    const known = [0, 200, 400, 600].map((now) => {
+      wallTime = HOUR + now;
+      leader.adjust(now, CLOCKS);
+      for (const node of ["A", "B"]) leader.recordReport(node, { wallTime: 12 * HOUR + now }, now, CLOCKS);
+      return leader.known;
+    });
+    expect(known).toEqual([false, false, false, true]);
+  });
+
   test("ignores nodes that have left the cluster", () => {
     const leader = leaderWith({ A: HOUR, B: HOUR, C: 9 * HOUR });
     leader.adjust(1_000, { ...CLOCKS, asked: ["A"], needed: 1 });

@@ -2,7 +2,19 @@
 import { Process } from "../world/process.ts";
 import { RpcConnection, type Message } from "../world/world.ts";
 import { retryOf } from "./leader.ts";
-import { A, B, C, expirySweep, FIRST, KEY, type ScriptedCluster, type Scripts, sentBy, writes } from "./script.ts";
+import {
+  A,
+  B,
+  C,
+  expirySweep,
+  FIRST,
+  KEY,
+  type Script,
+  type ScriptedCluster,
+  type Scripts,
+  sentBy,
+  writes,
+} from "./script.ts";
 
 const HOUR_MS = 3_600_000;
 
@@ -23,6 +35,25 @@ function putExpired(cluster: ScriptedCluster, value: string): () => void {
   const end = cluster.drop(expirySweep);
   cluster.put(value, { ttlMs: 1 });
   return end;
+}
+
+/** The leader's machine sleeps beyond the expiry. A's clock is behind, and B answers last. */
+function readAfterSleep(behindMs: number): Script {
+  return {
+    run(cluster) {
+      const { process } = cluster.world.leader!;
+      cluster.put("1", { ttlMs: 4_000 });
+      cluster.node(A).process.disturbClock(-behindMs, 1);
+      cluster.runUntilSent(({ message }) => message["op"] === "heartbeat");
+      process.pause();
+      cluster.world.runFor(7_000);
+      cluster.delay(300, sentBy(B));
+      process.wakeUp(7_000);
+      return cluster.get();
+    },
+    withRule: "NOT_FOUND",
+    withoutRule: "1",
+  };
 }
 
 export const EXPIRY_SCRIPTS: Scripts = {
@@ -65,6 +96,9 @@ export const EXPIRY_SCRIPTS: Scripts = {
     withRule: "1",
     withoutRule: "NOT_FOUND",
   },
+
+  "E2-sleep": readAfterSleep(4_000),
+  "E2-woken": readAfterSleep(0),
 
   // A heartbeat from before the expiry arrives after it.
   "E2-late": {
