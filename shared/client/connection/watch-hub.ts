@@ -9,7 +9,7 @@ import { backoffMs } from "../deadline.ts";
 import type { LeaderFinder } from "./leader-finder.ts";
 import type { Session } from "./session.ts";
 import { OwnLink, SharedLink, type Subscription } from "./watch-link.ts";
-import { CallDeadline } from "./takeover.ts";
+import { CallDeadline } from "./takeover-signs.ts";
 
 const DIAL_TIMEOUT_MS = 2_000;
 

@@ -2,11 +2,11 @@
 // add that has begun needs further requests, and those pass until the gate is shut.
 import { KvError } from "../../errors.ts";
 import { DEADLINE_MS_DEFAULT } from "../../limits.ts";
-import { CallDeadline, type Takeover } from "../connection/takeover.ts";
+import { CallDeadline, type TakeoverSigns } from "../connection/takeover-signs.ts";
 import { waitFor } from "../deadline.ts";
 
 export class CloseGate {
-  readonly #takeover: Takeover;
+  readonly #takeover: TakeoverSigns;
   #state: "open" | "closing" | "shut" = "open";
   #isContinuing = false;
   #held = 0;
@@ -16,7 +16,7 @@ export class CloseGate {
   #hasDefault = false;
   #onEnd: (() => void) | undefined;
 
-  constructor(takeover: Takeover) {
+  constructor(takeover: TakeoverSigns) {
     this.#takeover = takeover;
   }
 

@@ -1,7 +1,7 @@
 // Builds the `StreamStore` of a root client. Its requests belong to calls that have begun, so they
 // continue while the client closes.
 import type { ClientInternals } from "../connection/client-internals.ts";
-import { CallDeadline } from "../connection/takeover.ts";
+import { CallDeadline } from "../connection/takeover-signs.ts";
 import type { OperationRunner } from "../requests/operation.ts";
 import { Pacer } from "../requests/pacer.ts";
 import { present } from "../results.ts";

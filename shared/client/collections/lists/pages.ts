@@ -3,7 +3,7 @@
 import { badRequest, KvError } from "../../../errors.ts";
 import { type Fields, isObject } from "../../../json.ts";
 import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, SCAN_LIMIT_DEFAULT } from "../../../limits.ts";
-import { CallDeadline } from "../../connection/takeover.ts";
+import { CallDeadline } from "../../connection/takeover-signs.ts";
 import { hasExpired } from "../../deadline.ts";
 import { checkCall } from "../arguments.ts";
 import { Loop } from "../loops.ts";

@@ -29,7 +29,7 @@ export const CLIENTS: Table = {
     ["C24", "this.#awaitsRead(place, connection)", "false"],
   ],
   "shared/client/requests/operation.ts": [["C25", '"!" : <<"#">>', '"!"']],
-  "shared/client/connection/takeover.ts": [
+  "shared/client/connection/takeover-signs.ts": [
     ["C22", "!this.#isUnderWay", "true"],
     ["C22-outage", "if (<<this.#hasFailed>>)", "false"],
     ["C22-late", "nowMs + <<DEADLINE_MS_DEFAULT>>", "TAKEOVER_GRACE_MS"],

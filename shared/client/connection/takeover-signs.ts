@@ -20,7 +20,7 @@ interface MovableDeadline {
 }
 
 /** What the `LeaderFinder` has seen of a takeover. All times are on the monotonic clock. */
-export class Takeover {
+export class TakeoverSigns {
   /** Set for a client without a `timeoutMs`. Its watches have no timeout of their own. */
   isAwaitedByWatches = false;
   readonly #finder: { readonly session: Session | null };
@@ -109,10 +109,10 @@ export class CallDeadline implements Deadline {
   deadlineAtMs: number;
   graceMs: number | undefined;
   readonly signal: AbortSignal | undefined;
-  readonly #takeover: Takeover | undefined;
+  readonly #takeover: TakeoverSigns | undefined;
   readonly #beganAtMs = monotonicMs();
 
-  constructor(takeover: Takeover | undefined, { timeoutMs, defaultMs = DEADLINE_MS_DEFAULT, signal }: WaitLimits) {
+  constructor(takeover: TakeoverSigns | undefined, { timeoutMs, defaultMs = DEADLINE_MS_DEFAULT, signal }: WaitLimits) {
     this.#takeover = takeover;
     this.deadlineAtMs = this.#beganAtMs + (timeoutMs ?? defaultMs);
     this.graceMs = timeoutMs === undefined ? TAKEOVER_GRACE_MS : undefined;
