@@ -83,7 +83,8 @@ export interface Place {
   returned(end?: FailedEnd): void;
   /**
    * The operation has ended.
-   * @param outcome `none` if it certainly changed nothing, and its caller learned nothing.
+   * @param outcome `none` if its caller learned nothing, and it changed nothing, except perhaps by
+   *   an attempt that has `returned` as lost.
    */
   leave(outcome: "effect" | "none"): void;
   /** Calls back once, when `maySend` may have changed. Returns a function that unsubscribes. */

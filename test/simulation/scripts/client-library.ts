@@ -93,6 +93,27 @@ export const CLIENT_LIBRARY_SCRIPTS: Scripts = {
     withoutRule: "overtaken",
   },
 
+  // A put at level `all` is refused while C is down. The put behind it is applied, but times out.
+  "C3-given-up": {
+    run: (cluster) =>
+      withClient(cluster, async (kv) => {
+        cluster.node(C).crash();
+        await sleep(2_000);
+        await kv.put(KEY, "old");
+        const deliver = cluster.hold(({ from, to }) => from === FIRST && to === CLIENT);
+        const puts = [kv.put(KEY, "earlier", { consistency: "all" }), kv.put(KEY, "later", { timeoutMs: 100 })];
+        const ended = Promise.allSettled(puts);
+        await sleep(50);
+        cluster.node(C).start();
+        await sleep(1_000);
+        deliver();
+        await ended;
+        return (await kv.get(KEY))?.text();
+      }),
+    withRule: "later",
+    withoutRule: "earlier",
+  },
+
   // Another client's write has long ended. The leader dies before it reads the next one.
   "C8-recent": {
     run(cluster) {

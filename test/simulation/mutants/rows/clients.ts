@@ -23,6 +23,7 @@ export const CLIENTS: Table = {
   // The client library.
   "shared/client/requests/per-key-ordering.ts": [
     ["C3-checked", "number < lostCheck", "false"],
+    ["C3-given-up", "number < lostWrite", "false"],
     ["C3-retry", "this.queue?.hasOvertaken(this)", "false"],
     ["C23", 'this.role !== "unordered"', "true"],
     ["C23-follows", "new JointPlace(<<[...keys]>>", "[]"],

@@ -7,6 +7,7 @@ import type {
   Entry,
   Found,
   KvClient,
+  OperationOptions,
   PutOptions,
   Transaction,
 } from "../../../../shared/client/client.ts";
@@ -57,9 +58,9 @@ type OtherMember =
 type KeyMethod = Exclude<keyof KvClient, OtherMember | "prefix" | symbol>;
 
 const METHODS: Readonly<Record<KeyMethod, Way>> = {
-  get: (kv, message) => (message.op === "get" ? kv.get(message.key, levelOf(message)).then(ofEntry) : undefined),
+  get: (kv, message) => (message.op === "get" ? kv.get(message.key, optionsOf(message)).then(ofEntry) : undefined),
   getMany: (kv, message) =>
-    message.op === "get" ? kv.getMany([message.key], levelOf(message)).then(only).then(ofEntry) : undefined,
+    message.op === "get" ? kv.getMany([message.key], optionsOf(message)).then(only).then(ofEntry) : undefined,
   put: (kv, message) =>
     message.op === "put" ? kv.put(message.key, textOf(message.value), putOptionsOf(message)) : undefined,
   putJson: (kv, message) =>
@@ -77,16 +78,16 @@ const METHODS: Readonly<Record<KeyMethod, Way>> = {
       ? kv.deleteMany([message.key], deleteOptionsOf(message)).then(only).then(ofFound)
       : undefined,
   append: (kv, message) =>
-    message.op === "append" ? kv.append(message.key, textOf(message.value), levelOf(message)) : undefined,
+    message.op === "append" ? kv.append(message.key, textOf(message.value), optionsOf(message)) : undefined,
   expire: (kv, message) => {
     if (message.op !== "expire") return undefined;
     const { key, ttlMs, expiresAt, previous } = message;
     const when = expiresAt === undefined ? { ttlMs } : { expiresAt: new Date(expiresAt) };
-    return kv.expire(key, { ...levelOf(message), ...when, previous }).then(ofFound);
+    return kv.expire(key, { ...optionsOf(message), ...when, previous }).then(ofFound);
   },
   increment: (kv, message) => {
     if (message.op !== "increment") return undefined;
-    const options = { ...levelOf(message), ...boundsOf(message), ttlMs: message.ttlMs };
+    const options = { ...optionsOf(message), ...boundsOf(message), ttlMs: message.ttlMs };
     const counter = kv.increment(message.key, BigInt(message.by ?? 1), options);
     return counter.then(({ value, ...rest }) => ({ ...rest, value: String(value) }));
   },
@@ -133,7 +134,9 @@ function commit(atomic: Atomic, message: KeyMessage, random: Random): Promise<Re
   if (!change) return undefined;
   if (required !== undefined) atomic.check(message.key, required);
   change(atomic);
-  return atomic.commit().then(({ version }) => ({ version, isPartial: message.op === "increment" }));
+  return atomic
+    .commit({ timeoutMs: message.timeoutMs })
+    .then(({ version }) => ({ version, isPartial: message.op === "increment" }));
 }
 
 /** A commit that only checks is a read: the key is absent, or the error has its version. */
@@ -158,7 +161,7 @@ function changeOf(
     return (changes) => changes.increment(key, BigInt(message.by ?? 1), { ...boundsOf(message), ttlMs: message.ttlMs });
   if (message.op !== "put" && message.op !== "delete") return undefined;
   if (message.previous === true) return undefined;
-  const { consistency: _level, ...conditions } = withCondition ? conditionsOf(message) : {};
+  const { consistency: _level, timeoutMs: _timeout, ...conditions } = withCondition ? conditionsOf(message) : {};
   if (message.op === "delete") return (changes) => changes.delete(key, conditions);
   const options = { ...conditions, ifAbsent: withCondition && message.ifAbsent, ttlMs: message.ttlMs };
   const value = textOf(message.value);
@@ -174,13 +177,15 @@ function checkOf(message: KeyMessage): string | null | undefined {
 
 type MessageOf<Name extends KeyMessage["op"]> = Extract<KeyMessage, { readonly op: Name }>;
 
-function levelOf({ consistency }: KeyMessage): Pick<PutOptions, "consistency"> {
-  return { consistency };
+function optionsOf({ consistency, timeoutMs }: KeyMessage): OperationOptions {
+  return { consistency, timeoutMs };
 }
 
-function conditionsOf(message: MessageOf<"put" | "delete">): Pick<PutOptions, "consistency" | "ifVersion" | "ifValue"> {
+function conditionsOf(
+  message: MessageOf<"put" | "delete">,
+): OperationOptions & Pick<PutOptions, "ifVersion" | "ifValue"> {
   const { ifVersion, ifValue } = message;
-  return { ...levelOf(message), ifVersion, ifValue: ifValue === undefined ? undefined : textOf(ifValue) };
+  return { ...optionsOf(message), ifVersion, ifValue: ifValue === undefined ? undefined : textOf(ifValue) };
 }
 
 function putOptionsOf(message: MessageOf<"put">): PutOptions {

@@ -10,9 +10,10 @@ import type { Application, ApplicationContext } from "../application.ts";
 import type { Answered } from "../client.ts";
 import { disorderIn } from "../clients.ts";
 import { type KeyMessage, send } from "./library-calls.ts";
-import { between, pick, type Random } from "../../world/random.ts";
+import { between, chance, pick, type Random } from "../../world/random.ts";
 
 const LENGTH_MAX = 5;
+const HASTY_MS_MAX = 200;
 
 interface Sent extends Answered<KeyMessage> {
   readonly way: string;
@@ -48,7 +49,9 @@ export class Pipelines implements Application {
     const message = drawn.op === "put" ? { ...drawn, value: JSON.stringify(drawn.value) } : drawn;
     const recorded = clients.record(client, message);
     const calledAt = world.timers.now;
-    const { reply, level, ...call } = send(kv, message, random);
+    // Such a call can end unknown while earlier ones are still being retried.
+    const haste = chance(random, 0.1) && { timeoutMs: between(random, 1, HASTY_MS_MAX) };
+    const { reply, level, ...call } = send(kv, { ...message, ...haste }, random);
     try {
       const answer = await reply;
       if (answer.isPartial !== true) recorded.ok(answer);
