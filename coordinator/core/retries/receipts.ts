@@ -49,6 +49,11 @@ export function hasKnownOrder(operation: string): boolean {
   return mark === "#" || mark === "!";
 }
 
+/** Whether its client retries it whatever later writes have done (C23). */
+export function isUnordered(operation: string): boolean {
+  return NUMBERED_ID.exec(operation)?.[2] === "!";
+}
+
 /** The latest write of each client to one key. */
 export class ClientOrder {
   readonly #latest = new Map<string, number>();

@@ -4,10 +4,12 @@ import { KvError } from "../../../shared/errors.ts";
 import { originOf, type Version } from "../../../shared/model/record.ts";
 import { dependsOnKey, isAdd, messageCount } from "../../../shared/protocol/atomic.ts";
 import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
-import type { Coroutine } from "../coroutine.ts";
+import { all, type Coroutine, run, wait } from "../coroutine.ts";
 import type { Epoch } from "../epoch.ts";
 import { isOlder, isTraceable, tracedAttempt } from "../retries/first-attempt.ts";
+import { isUnordered } from "../retries/receipts.ts";
 import { type AtomicOperation, failed, type WriteOutcome } from "../sequencer/operation.ts";
+import type { Waits } from "../sequencer/waits.ts";
 import type { LockedKey } from "./locked-key.ts";
 
 /** Each costs a round trip under all locks. */
@@ -42,6 +44,26 @@ export function* firstCommit(
     if (outcome !== unknown) return outcome;
   }
   return unknown;
+}
+
+/**
+ * C21: an unordered commit that only overwrites keys first reads those that a retry would trace.
+ * Otherwise it would leave no receipt. A damaged key is overwritten without one.
+ * @returns why the commit cannot continue
+ */
+export function* readForReceipts(
+  epoch: Epoch,
+  atomic: AtomicOperation,
+  locks: ReadonlyMap<string, LockedKey>,
+  waits: Waits,
+): Coroutine<KvError | undefined> {
+  if (epoch.ownLog || !isUnordered(atomic.operation)) return undefined;
+  if (atomic.changes.some(({ key }) => (locks.get(key) as LockedKey).isRead)) return undefined;
+  const uncached = keysToTrace(atomic)
+    .map((key) => locks.get(key) as LockedKey)
+    .filter((locked) => locked.readKnown() === undefined);
+  const results = yield* wait(all(uncached.map((locked) => run(locked.quorumRead(waits, false)))));
+  return results.filter((result) => result instanceof KvError).find(({ code }) => code !== "DAMAGED");
 }
 
 /** The keys that it also reads come first, because only they get its receipt. */

@@ -1,9 +1,15 @@
 // Scripted scenarios for retries whose key was written since their first attempt (C21).
 import type { Message } from "../world/network.ts";
+import { damageValue } from "./healing.ts";
 import { retryFields } from "./retries.ts";
 import { A, B, C, KEY, resultOf, type Script, type Scripts, sentBy, step, writes } from "./script.ts";
 
 const INCREMENT = { op: "increment", key: KEY };
+
+/** A commit of `kv.transaction` that has read nothing. */
+function overwrite(client: string): Message {
+  return { op: "atomic", changes: [{ op: "put", key: KEY, value: client }], operation: `${client}!1` };
+}
 
 /** Ann's request is applied, Bob's is lost, and Cem's follows. Then both retry at the next leader. */
 function retriesOf(request: Message, restartsNodes = false): Script["run"] {
@@ -42,6 +48,30 @@ export const RECEIPT_SCRIPTS: Scripts = {
     run: retriesOf({ op: "atomic", changes: [INCREMENT, { op: "put", key: "other", value: "1" }] }),
     withRule: ["ok", "ok", "3"],
     withoutRule: ["ok", "ok", "4"],
+  },
+
+  "C21-blind": {
+    run(cluster) {
+      const retry = retryFields(cluster);
+      for (const client of ["ann", "cem"]) cluster.must(overwrite(client));
+      cluster.failOver();
+      return ["ann", "bob"].flatMap((client) => [
+        resultOf(cluster.ask({ ...overwrite(client), ...retry })),
+        cluster.get(),
+      ]);
+    },
+    withRule: ["ok", "cem", "ok", "bob"],
+    withoutRule: ["TIMEOUT", "cem", "TIMEOUT", "cem"],
+  },
+
+  "C21-damaged": {
+    run(cluster) {
+      cluster.put("old", { consistency: "all" });
+      for (const node of [A, B, C]) damageValue(cluster, node);
+      return [resultOf(cluster.ask(overwrite("ann"))), cluster.get()];
+    },
+    withRule: ["ok", "ann"],
+    withoutRule: ["DAMAGED", "DAMAGED"],
   },
 
   "C21-gap": { run: retriesOf(INCREMENT, true), withRule: ["TIMEOUT", "TIMEOUT", "2"], withoutRule: ["3", "4", "4"] },

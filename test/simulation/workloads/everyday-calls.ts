@@ -68,6 +68,14 @@ export const EVERYDAY_CALLS: Readonly<Record<string, (kv: KvClient, client: numb
     applied: () => counted(kv),
     isDistinct: true,
   }),
+  "increment beside one that times out": (kv) => ({
+    call: async () => {
+      const patient = kv.increment("count");
+      kv.increment("count", 1, { timeoutMs: 100 }).catch(() => {});
+      return (await patient).value;
+    },
+    isDistinct: true,
+  }),
   insert: async (kv) => {
     const items = await itemsOf(kv, 0);
     return { call: (number) => items.insert({ id: `${number}`, count: 0 }), applied: () => items.count() };
@@ -107,6 +115,14 @@ export const EVERYDAY_CALLS: Readonly<Record<string, (kv: KvClient, client: numb
         tx.increment("other");
       }),
     applied: () => counted(kv),
+  }),
+  "transaction that only puts shared keys": (kv) => ({
+    call: (number) =>
+      kv.transaction(async (tx) => {
+        await tx.get("key");
+        tx.put("latest", `${number}`);
+        tx.put("other", `${number}`);
+      }),
   }),
   "add to a stream": async (kv, client) => {
     const stream = kv.stream("log");
