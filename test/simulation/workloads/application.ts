@@ -12,6 +12,8 @@ export interface ApplicationContext {
   readonly clients: Pick<Clients, "draw" | "record" | "history">;
   /** Keys that all clients use. */
   readonly sharedKeys: readonly string[];
+  /** The run counts the calls that are served, so each needs a timeout that can be met. */
+  readonly countsServed: boolean;
 }
 
 export interface Application {

@@ -44,13 +44,13 @@ export class Pipelines implements Application {
   }
 
   async #send(kv: KvClient, outcomes: UnknownOutcomes, client: number, key: string, random: Random): Promise<Sent> {
-    const { clients, world } = this.#context;
+    const { clients, world, countsServed } = this.#context;
     const drawn = clients.draw(random, key).message as KeyMessage;
     const message = drawn.op === "put" ? { ...drawn, value: JSON.stringify(drawn.value) } : drawn;
     const recorded = clients.record(client, message);
     const calledAt = world.timers.now;
     // Such a call can end unknown while earlier ones are still being retried.
-    const haste = chance(random, 0.1) && { timeoutMs: between(random, 1, HASTY_MS_MAX) };
+    const haste = !countsServed && chance(random, 0.1) && { timeoutMs: between(random, 1, HASTY_MS_MAX) };
     const { reply, level, ...call } = send(kv, { ...message, ...haste }, random);
     try {
       const answer = await reply;
