@@ -16,6 +16,8 @@ export type Receiver = Pick<ClientHelloAnswer, "valueBytesMax">;
 /** The fields of a request that can be long. */
 interface Request {
   readonly key?: string | undefined;
+  readonly from?: string | undefined;
+  readonly to?: string | undefined;
   readonly value?: WireValue | undefined;
   readonly ifValue?: WireValue | undefined;
   readonly checks?: readonly Request[] | undefined;
@@ -65,8 +67,10 @@ function isWithin(json: string, lineBytes: number): boolean {
   return json.length * 3 <= bytesMax || Buffer.byteLength(json) <= bytesMax;
 }
 
-function jsonBytesAtMost({ key = "", value = "", ifValue = "", checks = [], changes = [] }: Request): number {
-  let bytes = FIELDS_BYTES + JSON_GROWTH_MAX * (key.length + valueWeight(value) + valueWeight(ifValue));
+function jsonBytesAtMost(request: Request): number {
+  const { key = "", from = "", to = "", value = "", ifValue = "", checks = [], changes = [] } = request;
+  const units = key.length + from.length + to.length + valueWeight(value) + valueWeight(ifValue);
+  let bytes = FIELDS_BYTES + JSON_GROWTH_MAX * units;
   for (const check of checks) bytes += jsonBytesAtMost(check);
   for (const change of changes) bytes += jsonBytesAtMost(change);
   return bytes;

@@ -37,6 +37,8 @@ export interface ConflictOptions {
   readonly signal?: AbortSignal | undefined;
   /** Called before each pause, with the key whose check has failed. */
   readonly onConflict?: (key: string, run: number) => Promise<void>;
+  /** For the error: the name of the range that the last run has read with this prefix, if any. */
+  readonly rangeAt?: (prefix: string) => string | undefined;
 }
 
 /**
@@ -54,7 +56,7 @@ export function conflictingKey(error: unknown): string | undefined {
  */
 export async function retryConflicts<Result>(
   transaction: (run: number) => Promise<Result>,
-  { runsMax, backoff, deadlineAtMs = Infinity, signal, onConflict }: ConflictOptions,
+  { runsMax, backoff, deadlineAtMs = Infinity, signal, onConflict, rangeAt }: ConflictOptions,
 ): Promise<Result> {
   for (let run = 1; ; run++) {
     const startedAtMs = monotonicMs();
@@ -68,7 +70,9 @@ export async function retryConflicts<Result>(
       spareMs = deadlineAtMs - monotonicMs() - 2 * (monotonicMs() - startedAtMs);
       if (run === runsMax || spareMs <= 0) {
         const attempts = run === runsMax ? `all ${run} attempts` : `every attempt that timeoutMs allows (${run})`;
-        const text = `conflict on "${key}" in ${attempts}; nothing was changed`;
+        const range = rangeAt?.(key);
+        const advice = range === undefined ? "" : ": read a narrower range, or keep a counter";
+        const text = `conflict on ${range ?? `"${key}"`} in ${attempts}; nothing was changed${advice}`;
         throw new KvError("CONDITION_FAILED", text, (error as KvError).details);
       }
       await onConflict?.(key, run);
