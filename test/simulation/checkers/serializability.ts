@@ -7,9 +7,11 @@
 //   - those that were sent after it had been answered
 //   - the one that wrote the next version of a key that it has read or written
 //   - those that read what it wrote
+//   - the one that inserted a key which its listing lacks, or deleted one which it has (phantoms.ts)
 //
 // If there is a cycle, no order exists.
 import { compare, parsePair } from "../../../shared/model/record.ts";
+import { type Listed, listedWriters, rangeOrders } from "./phantoms.ts";
 
 /** A key at a version. Null: the key is absent. */
 export interface Seen {
@@ -32,6 +34,8 @@ export interface AtomicRecord {
   reads: readonly Seen[];
   /** Keys that had no value before it. */
   absent: readonly string[];
+  /** The ranges that it has read. */
+  readonly listed?: Listed[];
 }
 
 interface Node {
@@ -57,7 +61,10 @@ export function checkAtomic(records: readonly AtomicRecord[]): string | undefine
     writer.version = version;
     writers.set(version, writer);
   }
-  return cycleIn(graphOf(records, writers, seen)) ?? returnedIn(records);
+  const revealed = listedWriters(records);
+  for (const { name, outcome } of revealed)
+    if (outcome === "failed") return `${name} has failed, but its key was listed`;
+  return cycleIn(graphOf(records, writers, seen, revealed)) ?? returnedIn(records);
 }
 
 /** A key was absent, and later has the value of a write that had ended before. */
@@ -82,11 +89,12 @@ function graphOf(
   records: readonly AtomicRecord[],
   writers: ReadonlyMap<string, AtomicRecord>,
   seen: readonly Seen[],
+  revealed: ReadonlySet<AtomicRecord>,
 ): Node[] {
   const nodes = new Map<AtomicRecord, Node>();
   for (const record of records) {
     const { name, invoked, completed, outcome, version } = record;
-    if (outcome === "failed" || (outcome === "unknown" && version === undefined)) continue;
+    if (outcome === "failed" || (outcome === "unknown" && version === undefined && !revealed.has(record))) continue;
     nodes.set(record, { name, invoked, completed: completed ?? Infinity, after: new Set() });
   }
   /** Versions that no client wrote: the leader has deleted an expired value. */
@@ -113,6 +121,10 @@ function graphOf(
       if (writer !== node) writer.after.add(node);
       if (next !== undefined && nodeOf(next) !== node) node.after.add(nodeOf(next));
     }
+  for (const [earlier, later] of rangeOrders(records)) {
+    const next = nodes.get(later);
+    if (next && earlier !== later) nodes.get(earlier)?.after.add(next);
+  }
   const all = [...nodes.values()];
   for (const one of all) for (const other of all) if (one.completed < other.invoked) one.after.add(other);
   return [...all, ...others.values()];

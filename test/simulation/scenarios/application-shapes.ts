@@ -269,6 +269,32 @@ function collections(random: Random): Scenario {
   };
 }
 
+/** Transactions read ranges, while leaders change and slots move (R1–R8). */
+function booking(random: Random): Scenario {
+  const timeoutMs = pick(random, [300, 2_000]);
+  const pauseMsMax = pick(random, [10, 100, 400]);
+  const cluster: Scenario = {
+    ...only(random, 1, { does: "bookings", clients: between(random, 2, 4), rounds: 10, pauseMsMax, timeoutMs }),
+    nodes: between(random, 3, 5),
+    faults: pick<readonly Fault[]>(random, [
+      ["lose answers", "delay answers", "lose writes"],
+      ["break connections", "stop leader", "hand over"],
+      ["pause node", "partition", "crash node", "crash coordinator"],
+      ["lose acknowledgements", "strand leader", "power cut"],
+      ["pause coordinator", "rival coordinator", "one-way partition", "stall disk"],
+    ]),
+    faultEveryMs: pick(random, [300, 1_000]),
+    lateness: pick(random, [0, 1]),
+    delayMsMax: pick(random, [3, 20]),
+    syncMsMax: pick(random, [3, 30]),
+    downMsMax: 2_000,
+    spareNodes: 1,
+    changes: pick(random, [0, 0, 3]),
+  };
+  // An intent names a slot that its transaction does not change.
+  return { ...(chance(random, 0.25) ? embedded(random, cluster) : cluster), slots: 16 };
+}
+
 export const APPLICATION_SHAPES = {
   locking,
   transferring,
@@ -283,4 +309,5 @@ export const APPLICATION_SHAPES = {
   refilling,
   erasing,
   collections,
+  booking,
 } as const;

@@ -17,6 +17,7 @@ import { LISTING_SCRIPTS } from "./listings.ts";
 import { MOVE_SCRIPTS } from "./moves.ts";
 import { PUBSUB_SCRIPTS } from "./pubsub.ts";
 import { PURGE_SCRIPTS } from "./purges.ts";
+import { RANGE_SCRIPTS } from "./ranges.ts";
 import { RECEIPT_SCRIPTS } from "./receipts.ts";
 import { RECOVERY_SCRIPTS } from "./recovery.ts";
 import { REJOIN_SCRIPTS } from "./rejoins.ts";
@@ -55,6 +56,7 @@ export const SCRIPTS: Scripts = {
   ...REJOIN_SCRIPTS,
   ...PURGE_SCRIPTS,
   ...TRANSACTION_SCRIPTS,
+  ...RANGE_SCRIPTS,
   ...RECOVERY_SCRIPTS,
   ...WATCH_SCRIPTS,
   ...LISTING_SCRIPTS,

@@ -1,6 +1,7 @@
 // Runs applications on top of the real client library. Each of their clients repeats one task while
 // the cluster has faults.
 import { type Application, type ApplicationContext, sleep } from "./application.ts";
+import { Bookings } from "./bookings.ts";
 import { CollectionUsers } from "./collections/collections.ts";
 import { CutPipelines } from "./pipelines/cut-pipelines.ts";
 import { ErasedStream } from "./erased-stream.ts";
@@ -37,6 +38,7 @@ const APPLICATIONS = {
   streams: StreamUsers,
   refills: RefilledStream,
   erases: ErasedStream,
+  bookings: Bookings,
   collections: CollectionUsers,
 } as const;
 /** Numbers of their clients in the history start here. */
