@@ -44,6 +44,7 @@
 //   --only in-memory  a further `open(":memory:")` with its `close`
 //   --only idle      CPU time of an idle `./runtime up`; also with --against
 //   --only applications  puts and gets with an application's token, beside an admin's
+//   --only ranges    a transaction with `tx.scan`, beside one with an unchecked scan
 //   --only scrub     puts and gets of `open` while a scrub catches up
 //   --only watches   10,000 readers of streams: opening them, their idle cost, and a failover; then
 //                    100,000 watches
@@ -72,6 +73,7 @@ import { growth } from "./growth.ts";
 import { largestNodeMiB } from "./systems/holdfast-store.ts";
 import { hasWrk, measureHttp } from "./http-rounds.ts";
 import { idle } from "./idle.ts";
+import { ranges } from "./ranges.ts";
 import { scrub } from "./scrub.ts";
 import { backlog, jobs } from "./jobs.ts";
 import { leader } from "./leader.ts";
@@ -167,6 +169,7 @@ const ALONE: Readonly<Record<string, Measurement>> = {
   idle: async ({ against }) => ({ singles: await idle(against, note) }),
   scrub: async () => ({ singles: await scrub(note) }),
   applications: async (flags, systems) => ({ rows: await applications(systems, planOf(flags)) }),
+  ranges: async (flags, systems) => ({ rows: await ranges(systems, planOf(flags)) }),
   leader: async (flags, systems) => ({ rows: await leader(systems, planOf(flags)) }),
   watches: async () => ({ singles: await watches(note) }),
   addnode: again(upkeep(addedNode)),

@@ -80,6 +80,7 @@ const USUAL: readonly Trial[] = [
   ...[...FEW.map((asked) => keys(asked)), jobs(1)].map(embedded),
 ];
 
+const TRANSACTIONS = ["get and put", "put only", "insert"] as const;
 const NEW_CLUSTER = "jobs added, 1 at once, new cluster";
 const WORKERS = `jobs finished, ${PROCESSES} × ${AT_ONCE / PROCESSES} at once`;
 
@@ -93,6 +94,7 @@ const ALL: readonly Trial[] = [
     turn: async ({ store, loads }, ms) => [[WORKERS, await finishTogether(loads, store, ms)]],
   },
   ...[...MAIN.filter((asked) => !SMALL.includes(asked)), ...OURS, ...LARGE].map((asked) => keys(asked)),
+  ...TRANSACTIONS.map((work) => keys(workload(`transaction: ${work}, 64 in flight`, work, 64))),
 ];
 
 export function trialsFor({ only, quick }: Pick<Flags, "only" | "quick">): readonly Trial[] {

@@ -1,5 +1,6 @@
 // How the load process talks to a store. A caller is one sequential user: it sends an operation,
 // and waits for the answer before it sends the next.
+import type { TransactionName } from "./transactions.ts";
 
 export interface Caller {
   /** Resolves when the write is as safe as the report says of this store. */
@@ -9,6 +10,7 @@ export interface Caller {
   replace(key: string, value: string): Promise<unknown>;
   /** Adds 1 to a counter. */
   increment(key: string): Promise<unknown>;
+  transact(name: TransactionName, key: string, value: string): Promise<unknown>;
 }
 
 export interface Driver {
@@ -19,5 +21,5 @@ export interface Driver {
 /** Other stores are only compared by puts and gets. */
 export function peerCaller({ put, get }: Pick<Caller, "put" | "get">): Caller {
   const notMeasured = (): Promise<never> => Promise.reject(new Error("only measured with Holdfast"));
-  return { put, get, replace: notMeasured, increment: notMeasured };
+  return { put, get, replace: notMeasured, increment: notMeasured, transact: notMeasured };
 }

@@ -30,5 +30,11 @@ export function issuerOf(asked: Workload, seed: number): Issuer {
       return (caller) => caller.replace(key(), value);
     case "increment":
       return (caller) => caller.increment(`counter:${key()}`); // the plain keys hold text
+    case "get and put":
+    case "put only":
+    case "insert":
+    case "scan":
+    case "tx.scan":
+      return (caller) => caller.transact(work, key(), value);
   }
 }

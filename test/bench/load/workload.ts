@@ -1,12 +1,13 @@
 // Workloads: which operations a store gets, how many at a time, and on which keys. Keys are chosen
 // with a seed, so that every store of a round gets the same ones.
 import { seededRandom } from "../../support/random.ts";
+import type { TransactionName } from "./transactions.ts";
 
 /**
  * `mixed-95` and `mixed-50` have that percentage of gets, as YCSB B and A do. `replace` reads a key
  * and writes it back if it is unchanged.
  */
-export type Work = "put" | "get" | "mixed-95" | "mixed-50" | "replace" | "increment";
+export type Work = "put" | "get" | "mixed-95" | "mixed-50" | "replace" | "increment" | TransactionName;
 
 export interface Workload {
   readonly name: string;

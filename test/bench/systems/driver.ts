@@ -6,6 +6,7 @@ import { libraryOf } from "./library.ts";
 import { openRedis } from "./redis-driver.ts";
 import { openReconnectingRest, openRest } from "./rest-driver.ts";
 import { openSqlite } from "./sqlite-driver.ts";
+import { type Transact, type TransactionName, TRANSACTIONS } from "../load/transactions.ts";
 import type { Workload } from "../load/workload.ts";
 
 export interface Target {
@@ -75,6 +76,7 @@ export async function openClient(
 /** One client for many callers, as in an application. */
 class HoldfastCaller implements Caller {
   readonly #client: KvClient;
+  readonly #transactions: Partial<Record<TransactionName, Transact>> = {};
 
   constructor(client: KvClient) {
     this.#client = client;
@@ -90,6 +92,10 @@ class HoldfastCaller implements Caller {
 
   increment(key: string): Promise<unknown> {
     return this.#client.increment(key);
+  }
+
+  transact(name: TransactionName, key: string, value: string): Promise<unknown> {
+    return (this.#transactions[name] ??= TRANSACTIONS[name](this.#client))(key, value);
   }
 
   async replace(key: string, value: string): Promise<void> {
