@@ -25,7 +25,6 @@ let transactions = 0;
 export class WriteTracker {
   /** Shared by a client and its prefixes. */
   readonly connection: object;
-  hasNoticed = false;
   readonly #isEnabled = admitTransaction();
 
   constructor(connection: object) {
@@ -90,7 +89,6 @@ const WRITES = {
 export function noticeWrite(connection: object, write: keyof typeof WRITES): void {
   for (let run = currentRun()?.active; run; run = run.outer?.active) {
     if (run.tracker.connection !== connection) continue;
-    run.tracker.hasNoticed = true;
     const [call, remedy] = WRITES[write];
     const effect = "It commits by itself, and again after each conflict";
     const text = `${call} was called in a transaction's function, but without its tx. ${effect}`;

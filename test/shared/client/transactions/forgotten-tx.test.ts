@@ -93,7 +93,7 @@ test("concurrent calls, listeners and work that outlives the function do not war
   expect(warnings).toEqual([]);
 });
 
-test("the write happens in each run, and no error claims that nothing was changed", async () => {
+test("the write happens in each run, and no error of the commit claims that nothing was changed", async () => {
   vi.spyOn(Math, "random").mockReturnValue(0); // no backoff
   const failing = (end: (tx: Transaction) => unknown): Promise<unknown> =>
     kv.transaction((tx) => kv.increment("runs").then(() => end(tx)));
@@ -102,8 +102,18 @@ test("the write happens in each run, and no error claims that nothing was change
   );
   const narrow = /; the transaction changed nothing$/;
   await expect(failing((tx) => tx.increment("runs", 1, { max: 1 }))).rejects.toThrow(narrow);
-  await expect(failing(() => kv.atomic().check("runs", null).commit())).rejects.toThrow(narrow);
-  expect((await kv.get("runs"))?.text()).toBe("22");
+  expect((await kv.get("runs"))?.text()).toBe("21");
+});
+
+test("the transaction throws its function's own error object", async () => {
+  let thrown: unknown;
+  const failing = kv.transaction(async () => {
+    await kv.put("taken", "1");
+    const commit = kv.atomic().check("taken", null).commit();
+    thrown = await commit.catch((error: unknown) => error);
+    throw thrown;
+  });
+  expect(await failing.catch((error: unknown) => error)).toBe(thrown);
 });
 
 test.for([
