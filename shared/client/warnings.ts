@@ -2,6 +2,7 @@
 // working, so they cannot be refused.
 
 import { isObject } from "../json.ts";
+import { quotedKey } from "../text.ts";
 
 /** The topics and codes that this process has had. */
 export const warned = new Set<string>();
@@ -22,6 +23,14 @@ export function warnWithCode(code: string, text: string): void {
   if (warned.has(code)) return;
   warned.add(code);
   process.emitWarning(`holdfast: ${text}`, { code });
+}
+
+/** As `warnWithCode`, but once for each collection, so that one does not hide another's mistake. */
+export function warnOfCollection(collection: string, code: string, text: string): void {
+  const topic = `${code} ${collection}`;
+  if (warned.has(topic)) return;
+  warned.add(topic);
+  process.emitWarning(`holdfast: in the collection ${quotedKey(collection)}, ${text}`, { code });
 }
 
 /**

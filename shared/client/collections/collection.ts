@@ -53,7 +53,7 @@ export function createCollection(client: Client, name: string, declared: unknown
   const checked =
     (method: keyof Omit<Upkeep, "tenant">, run: typeof prepare): Upkeep["prepare"] =>
     async (options = NO_OPTIONS) => {
-      checkCall(method, options);
+      checkCall(name, method, options);
       await inSteps(method, store.advising(run(store, options)));
     };
   return Object.assign(new TenantRecords(store, queries, undefined), {
@@ -69,6 +69,7 @@ export function createCollection(client: Client, name: string, declared: unknown
 
 /** The records of one tenant, or those without a tenant. */
 class TenantRecords {
+  readonly #name: string;
   readonly #store: Store;
   readonly #queries: Queries;
   readonly #scope: string;
@@ -76,6 +77,7 @@ class TenantRecords {
   readonly #audited: string;
 
   constructor(store: Store, queries: Queries, tenant: string | undefined) {
+    this.#name = store.declaration.name;
     this.#store = store;
     this.#queries = queries;
     this.#scope = scopeOf(store.root, tenant);
@@ -83,14 +85,14 @@ class TenantRecords {
   }
 
   async get(id: string, options: RecordOptions = NO_OPTIONS): Promise<Fields | null> {
-    checkCall("get", options);
+    checkCall(this.#name, "get", options);
     const at = this.#at(id);
     const value = await this.#store.read(options, (view) => this.#store.readRecord(view, at));
     return value ? this.#decode({ at, text: value.text }) : null;
   }
 
   async getMany(ids: readonly string[], options: RecordOptions = NO_OPTIONS): Promise<(Fields | null)[]> {
-    checkCall("getMany", options);
+    checkCall(this.#name, "getMany", options);
     if (!Array.isArray(ids)) throw badRequest("getMany needs an array of ids");
     const records = Array.from(ids, (id) => this.#at(id));
     const values = await this.#store.read(options, (view) => this.#store.readRecords(view, records));
@@ -98,7 +100,7 @@ class TenantRecords {
   }
 
   async find(name: string, where: unknown, options: RecordOptions = NO_OPTIONS): Promise<Fields | null> {
-    checkCall("find", options);
+    checkCall(this.#name, "find", options);
     const found = await this.#store.read(options, (view) =>
       this.#queries.find(view, { scope: this.#scope, name, where }),
     );
@@ -106,39 +108,39 @@ class TenantRecords {
   }
 
   async insert(value: unknown, options: RecordWriteOptions = NO_OPTIONS): Promise<Fields> {
-    checkCall("insert", options);
-    if (!options.tx) noticeWrite(this.#store.internals.finder, "collection.insert");
+    checkCall(this.#name, "insert", options);
+    if (!options.tx) noticeWrite(this.#store.internals.finder, "collection.insert", this.#name);
     const insertion = this.#insertion(value, options);
     await writeWithId(this.#store, insertion.at, options, (view) => insertRecord(this.#store, view, insertion));
     return insertion.record;
   }
 
   async insertMany(records: unknown, options: UpkeepOptions = NO_OPTIONS): Promise<{ readonly inserted: number }> {
-    checkCall("insertMany", options);
-    noticeWrite(this.#store.internals.finder, "collection.insertMany");
+    checkCall(this.#name, "insertMany", options);
+    noticeWrite(this.#store.internals.finder, "collection.insertMany", this.#name);
     return { inserted: await insertMany(this.#store, records, (value) => this.#insertion(value, options), options) };
   }
 
   #insertion(value: unknown, options: RecordWriteOptions): Insertion {
     const { id, ...fields } = recordOf("a record", value);
     const at = this.#at(id === undefined ? newId() : id);
-    const { schema } = this.#store.declaration;
+    const { declaration } = this.#store;
     const given = { id: at.id, ...fields };
-    const { text, record } = encode(schema, at, given);
+    const { text, record } = encode(declaration.schema, at, given);
     const write = { at, given, after: { text, record } };
     this.#examine(write);
-    if (id === undefined) warnOfDefaultId(schema, text);
+    if (id === undefined) warnOfDefaultId(declaration, text);
     const change: Insertion["change"] = (before) => {
       if (before) throw duplicate(this.#store, "id");
-      checkReplacement(this.#store.declaration, write);
+      checkReplacement(declaration, write);
       return { text, expiry: expiryOf(options) };
     };
     return { at, given, text, record, change };
   }
 
   async put(value: unknown, options: RecordWriteOptions = NO_OPTIONS): Promise<Fields> {
-    checkCall("put", options);
-    if (!options.tx) noticeWrite(this.#store.internals.finder, "collection.put");
+    checkCall(this.#name, "put", options);
+    if (!options.tx) noticeWrite(this.#store.internals.finder, "collection.put", this.#name);
     const fields = fieldsOf("a record", value);
     const at = this.#at(fields["id"]);
     const { text, record } = encode(this.#store.declaration.schema, at, fields);
@@ -152,8 +154,8 @@ class TenantRecords {
   }
 
   async update(id: string, patch: unknown, options: UpdateOptions = NO_OPTIONS): Promise<Fields | null> {
-    checkCall("update", options);
-    if (!options.tx) noticeWrite(this.#store.internals.finder, "collection.update");
+    checkCall(this.#name, "update", options);
+    if (!options.tx) noticeWrite(this.#store.internals.finder, "collection.update", this.#name);
     const at = this.#at(id);
     const apply = this.#patch(patch, options);
     const { after } = await writeRecord(this.#store, at, options, (before) => before && apply(at, before));
@@ -161,8 +163,8 @@ class TenantRecords {
   }
 
   async upsert(name: string, where: unknown, changes: unknown, options: UpdateOptions = NO_OPTIONS): Promise<Fields> {
-    checkCall("upsert", options);
-    if (!options.tx) noticeWrite(this.#store.internals.finder, "collection.upsert");
+    checkCall(this.#name, "upsert", options);
+    if (!options.tx) noticeWrite(this.#store.internals.finder, "collection.upsert", this.#name);
     const { insert, update } = fieldsOf("the third argument of upsert", changes, ["insert", "update"]);
     if (insert === undefined || update === undefined)
       throw badRequest("upsert needs both insert and update: pass update: {} to keep an existing record as it is");
@@ -171,25 +173,26 @@ class TenantRecords {
   }
 
   #patch(patch: unknown, options: UpdateOptions): Patch {
-    const { schema } = this.#store.declaration;
+    const { declaration } = this.#store;
     const given = typeof patch === "function" ? undefined : givenPatch(patch, options.ignoreUndefined);
     return (at, before) => {
       const { text } = before;
-      const fields = given ?? computedPatch(patch as (record: Fields) => unknown, this.#decode({ at, text }));
-      const patched = encodePatch(schema, at, text, fields);
-      checkNames(schema, fields, text, patched.text);
+      const fields =
+        given ?? computedPatch(this.#name, patch as (record: Fields) => unknown, this.#decode({ at, text }));
+      const patched = encodePatch(declaration.schema, at, text, fields);
+      checkNames(declaration, fields, text, patched.text);
       const write = { at, given: fields, after: patched };
       this.#examine(write);
-      checkReplacement(this.#store.declaration, write, text);
+      checkReplacement(declaration, write, text);
       const maySurprise = given ? options.ignoreUndefined === undefined : options.ignoreUndefined;
-      if (maySurprise) warnOfErasure(fields, text, patched.text, !given);
+      if (maySurprise) warnOfErasure(this.#name, fields, text, patched.text, !given);
       return { ...patched, expiry: expiryOf(options, before.expiry) };
     };
   }
 
   async delete(id: string, options: RecordOptions = NO_OPTIONS): Promise<{ readonly found: boolean }> {
-    checkCall("delete", options);
-    if (!options.tx) noticeWrite(this.#store.internals.finder, "collection.delete");
+    checkCall(this.#name, "delete", options);
+    if (!options.tx) noticeWrite(this.#store.internals.finder, "collection.delete", this.#name);
     const at = this.#at(id);
     return { found: await writeWithId(this.#store, at, options, (view) => deleteRecord(this.#store, view, at)) };
   }
@@ -204,14 +207,14 @@ class TenantRecords {
 
   async count(name?: string | CommitOptions, where?: unknown, options: RangeOptions = NO_OPTIONS): Promise<number> {
     if (where === undefined && (name === undefined || isObject(name))) return await this.#countAll(name);
-    checkCall("count", options);
+    checkCall(this.#name, "count", options);
     return await this.#store.advising(
       this.#queries.count({ scope: this.#scope, name: name as string, where }, options),
     );
   }
 
   async #countAll(options: CommitOptions = NO_OPTIONS): Promise<number> {
-    checkCall("count without an index", options);
+    checkCall(this.#name, "count without an index", options);
     let count = 0;
     for await (const { keys } of this.#pages({ pageKeys: SCAN_LIMIT_MAX, ...limitsOf(options) }))
       count += keys.filter((key) => parseKey(this.#store.root, key)).length;
@@ -219,7 +222,7 @@ class TenantRecords {
   }
 
   async *all(options: CommitOptions = NO_OPTIONS): AsyncGenerator<Fields, void, undefined> {
-    checkCall("all", options);
+    checkCall(this.#name, "all", options);
     for await (const { entries } of this.#pages({ pageKeys: LIST_LIMIT_MAX, values: true, ...limitsOf(options) }))
       for (const entry of entries) {
         const at = parseKey(this.#store.root, entry.key);
@@ -242,8 +245,8 @@ class TenantRecords {
   }
 
   async clear(options: UpkeepOptions = NO_OPTIONS): Promise<void> {
-    checkCall("clear", options);
-    noticeWrite(this.#store.internals.finder, "collection.clear");
+    checkCall(this.#name, "clear", options);
+    noticeWrite(this.#store.internals.finder, "collection.clear", this.#name);
     await this.#store.advising(clear(this.#store, this.#scope, options));
   }
 
@@ -256,13 +259,13 @@ class TenantRecords {
   }
 
   async #audit(mode: Mode, options: UpkeepOptions): Promise<CollectionProblem[]> {
-    checkCall(mode, options);
+    checkCall(this.#name, mode, options);
     const problems = audit(this.#store, this.#audited, mode, options);
     return await (mode === "repair" ? inSteps(mode, problems) : problems);
   }
 
   #examine(write: Write): void {
-    checkLosses(this.#store.declaration.schema, write);
+    checkLosses(this.#store.declaration, write);
     this.#queries.unusualFields.learn(write);
   }
 

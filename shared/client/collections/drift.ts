@@ -4,7 +4,7 @@ import { applicationClockMs } from "../../process/clock.ts";
 import { within } from "../../process/timers.ts";
 import { quotedKey } from "../../text.ts";
 import type { CommitOptions } from "../options.ts";
-import { warnWithCode } from "../warnings.ts";
+import { warnOfCollection } from "../warnings.ts";
 import { limitsOf } from "./arguments.ts";
 import type { Declaration } from "./declaration.ts";
 import type { Seen } from "./definition.ts";
@@ -45,10 +45,7 @@ async function examineSample(store: Store, seen: Seen, limits: CommitOptions): P
       const drift = driftOf(store.declaration, seen, { at, text });
       if (drift === undefined) continue;
       const advice = "check() lists invalid records, and rewrite() stores all as the schema reads them";
-      return warnWithCode(
-        "HOLDFAST_SCHEMA_CHANGED",
-        `the schema of ${quotedKey(store.declaration.name)} ${drift}: ${advice}`,
-      );
+      return warnOfCollection(store.declaration.name, "HOLDFAST_SCHEMA_CHANGED", `the schema ${drift}: ${advice}`);
     }
   }
 }
@@ -92,21 +89,26 @@ function driftOf({ schema, onInvalid }: Declaration, { own }: Seen, { at, text }
 }
 
 /** The fields that `rewrite` drops may be those of newer code, unless this version has pruned. */
-export function warnOfDrops({ name, schema, version }: Declaration, seen: Seen, before: string, after: Encoded): void {
+export function warnOfDrops(declaration: Declaration, seen: Seen, before: string, after: Encoded): void {
+  const { name, version } = declaration;
   const stored = fieldsIn(before);
-  if (hiddenField(schema, stored, after) !== undefined || isMasked(stored, after.record)) warnOfToJson();
+  if (hiddenField(declaration, stored, after) !== undefined || isMasked(stored, after.record)) warnOfToJson(name);
   if (version > 0 && seen.definition.minVersion === version) return;
   if (!somePair(stored, fieldsIn(after.text), (_old, kept) => kept === undefined)) return;
-  const text = `rewrite drops stored fields of ${quotedKey(name)} that this schema lacks, and that newer code may use`;
-  warnWithCode("HOLDFAST_REWRITE_DROPS", `${text}: if that is intended, raise version and call prune() first`);
+  const text = "rewrite drops stored fields that this schema lacks, and that newer code may use";
+  warnOfCollection(
+    name,
+    "HOLDFAST_REWRITE_DROPS",
+    `${text}: if that is intended, raise version and call prune() first`,
+  );
 }
 
 /** For a write by older code, which cannot mean to remove a field that its schema does not read. */
 export function warnOfNewerFields({ name, schema }: Declaration, before: string, after: string): void {
   const unread = countUnread(schema, before);
   if (unread === 0 || countUnread(schema, after) >= unread) return;
-  const text = `a write drops fields of ${quotedKey(name)} that this schema lacks, and that a higher version may use`;
-  warnWithCode("HOLDFAST_NEWER_FIELDS", `${text}: use update, and let nested objects keep unknown fields`);
+  const text = "a write drops fields that this schema lacks, and that a higher version may use";
+  warnOfCollection(name, "HOLDFAST_NEWER_FIELDS", `${text}: use update, and let nested objects keep unknown fields`);
 }
 
 function countUnread(schema: Declaration["schema"], text: string): number {
@@ -147,9 +149,9 @@ export class EmptyFields {
     const { name, schema } = this.#declaration;
     for (const [field, holdsObject] of this.#holdsObject) {
       if (this.#sample === undefined || (!holdsObject && declares(schema, this.#sample, field))) continue;
-      const text = `no record of ${quotedKey(name)} has a value for the indexed field ${quotedKey(field)}`;
+      const text = `no record has a value for the indexed field ${quotedKey(field)}`;
       const advice = holdsObject ? "an object counts as null, so index a scalar" : "check its spelling";
-      warnWithCode("HOLDFAST_EMPTY_INDEX", `${text}: ${advice}`);
+      warnOfCollection(name, "HOLDFAST_EMPTY_INDEX", `${text}: ${advice}`);
     }
   }
 }

@@ -5,7 +5,7 @@
 // enabled one triples the cost of each `await` in the process. There, only the first transactions
 // are tracked, none in production, and the storage is disabled whenever none of them runs.
 import { AsyncLocalStorage } from "node:async_hooks";
-import { warnWithCode } from "../warnings.ts";
+import { warnOfCollection, warnWithCode } from "../warnings.ts";
 
 const CHEAP_FROM_NODE = 24;
 const COSTLY_TRANSACTIONS_MAX = 100;
@@ -76,22 +76,24 @@ const WRITES = {
   commit: ["kv.atomic or a nested kv.transaction", "make its changes with the outer tx"],
   add: ["stream.add", "use tx.add(stream, value)"],
   deleteStream: ["stream.delete", "call it before the transaction"],
-  "collection.insert": ["a collection's insert", "pass { tx }"],
-  "collection.insertMany": ["a collection's insertMany", "insert each record with { tx }"],
-  "collection.upsert": ["a collection's upsert", "pass { tx }"],
-  "collection.put": ["a collection's put", "pass { tx }"],
-  "collection.update": ["a collection's update", "pass { tx }"],
-  "collection.delete": ["a collection's delete", "pass { tx }"],
-  "collection.clear": ["a collection's clear", "delete each record with { tx }"],
+  "collection.insert": ["insert", "pass { tx }"],
+  "collection.insertMany": ["insertMany", "insert each record with { tx }"],
+  "collection.upsert": ["upsert", "pass { tx }"],
+  "collection.put": ["put", "pass { tx }"],
+  "collection.update": ["update", "pass { tx }"],
+  "collection.delete": ["delete", "pass { tx }"],
+  "collection.clear": ["clear", "delete each record with { tx }"],
 } as const;
 
 /** Call it before each write that the application asks for without a `tx`. */
-export function noticeWrite(connection: object, write: keyof typeof WRITES): void {
+export function noticeWrite(connection: object, write: keyof typeof WRITES, collection?: string): void {
   for (let run = currentRun()?.active; run; run = run.outer?.active) {
     if (run.tracker.connection !== connection) continue;
     const [call, remedy] = WRITES[write];
     const effect = "It commits by itself, and again after each conflict";
-    const text = `${call} was called in a transaction's function, but without its tx. ${effect}`;
-    warnWithCode("HOLDFAST_WRITE_WITHOUT_TX", `${text}: ${remedy}, or move it after the transaction`);
+    const advice = `${remedy}, or move it after the transaction`;
+    const text = `${call} was called in a transaction's function, but without its tx. ${effect}: ${advice}`;
+    if (collection === undefined) warnWithCode("HOLDFAST_WRITE_WITHOUT_TX", text);
+    else warnOfCollection(collection, "HOLDFAST_WRITE_WITHOUT_TX", text);
   }
 }

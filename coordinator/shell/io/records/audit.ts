@@ -45,7 +45,7 @@ async function walk(
   mode: Mode,
 ): Promise<{ readonly records: number; readonly problems: readonly CollectionProblem[] }> {
   // Without the schema, an optional field that no record has yet would look misspelt.
-  warned.add("HOLDFAST_EMPTY_INDEX");
+  warned.add(`HOLDFAST_EMPTY_INDEX ${collection.name}`);
   let records = 0;
   // A large group of an index has many pages without a record.
   let pages = 0;

@@ -6,7 +6,7 @@ import { DEADLINE_MS_DEFAULT } from "../../../limits.ts";
 import type { KvClient } from "../../client.ts";
 import { inQueue } from "../../collections/turns.ts";
 import { untracked } from "../../transactions/forgotten-tx.ts";
-import { warnWithCode } from "../../warnings.ts";
+import { warnOfCollection } from "../../warnings.ts";
 import { atLeastOnce, mapInChunks } from "../common.ts";
 import type { Model } from "./schema.ts";
 import { isNotReady, Table } from "./table.ts";
@@ -86,8 +86,12 @@ export class Database implements Statements {
       const isBack = (await this.count(key.parent, equals(key.parentField, value))) > 0;
       if (!isBack) await atLeastOnce(() => this.change(key.child, cascadeOf(key, value)));
     } catch {
-      const problem = `a record of auth.${key.parent} was deleted, but the last check of auth.${key.child} failed`;
-      warnWithCode("HOLDFAST_AUTH_ORPHANS", `${problem}: delete the records there whose ${key.field} no longer exists`);
+      const problem = `the last check failed after a record of auth.${key.parent} was deleted`;
+      warnOfCollection(
+        `auth.${key.child}`,
+        "HOLDFAST_AUTH_ORPHANS",
+        `${problem}: delete the records whose ${key.field} no longer exists`,
+      );
     }
   }
 

@@ -25,7 +25,7 @@ export async function list(
   query: Query,
   options: PageOptions,
 ): Promise<RecordPage<Fields>> {
-  checkCall("list", options);
+  checkCall(store.declaration.name, "list", options);
   const { limit = LIST_LIMIT_DEFAULT, filter, timeoutMs = store.internals.explicitTimeoutMs } = options;
   const deadline = new CallDeadline(store.internals.finder.takeover, { timeoutMs });
   const isWanted = selectorOf(options);
@@ -69,7 +69,7 @@ export async function* iterate(
   query: Query,
   options: PageOptions,
 ): AsyncGenerator<Fields, void, undefined> {
-  checkCall("iterate", options);
+  checkCall(store.declaration.name, "iterate", options);
   const isWanted = selectorOf(options);
   let { after } = options;
   let offset = options.filter ? 0 : options.offset;

@@ -4,7 +4,7 @@ import { types } from "node:util";
 import { type Fields, fieldsIn, jsonIn, jsonTextOf } from "../../../json.ts";
 import { quotedKey } from "../../../text.ts";
 import { type StandardSchema, validated } from "../../schema.ts";
-import { warnWithCode } from "../../warnings.ts";
+import { warnOfCollection } from "../../warnings.ts";
 import { SIGNED_YEAR, WITH_OFFSET } from "./dates.ts";
 import type { Declaration } from "../declaration.ts";
 import type { RecordKey } from "../format.ts";
@@ -13,7 +13,7 @@ import { type Encoded, invalid } from "../record-codec.ts";
 import { hasToJson, isSameJson, ownField, somePair } from "./trees.ts";
 import { storedFields } from "./record-json.ts";
 
-const askedForId = new WeakSet<StandardSchema>();
+const askedForId = new WeakSet<Declaration>();
 
 export interface Write {
   readonly at: RecordKey;
@@ -23,17 +23,17 @@ export interface Write {
 }
 
 /** Runs before the caller can change its object. @throws KvError INVALID_VALUE */
-export function checkLosses(schema: StandardSchema, { at, given, after }: Write): void {
-  const hidden = hiddenField(schema, given, after);
+export function checkLosses(declaration: Declaration, { at, given, after }: Write): void {
+  const hidden = hiddenField(declaration, given, after);
   if (hidden !== undefined)
     throw invalid(at, `would not store its field ${quotedKey(hidden)}, which its toJSON omits: hide it after the read`);
   const stored = storedFields(after.text);
   const hasWrapper = somePair(after.record, stored, isWrapper);
-  if (hasWrapper && isMasked(given, after.record)) warnOfToJson();
-  if (somePair(given, stored, isCoerced)) warnOfCoercion(schema, given, after.text);
+  if (hasWrapper && isMasked(given, after.record)) warnOfToJson(declaration.name);
+  if (somePair(given, stored, isCoerced)) warnOfCoercion(declaration, given, after.text);
 }
 
-function warnOfCoercion(schema: StandardSchema, given: Fields, json: string): void {
+function warnOfCoercion({ name: collection, schema }: Declaration, given: Fields, json: string): void {
   const stored = fieldsIn(json);
   // A schema that refuses "0" does not coerce, so its 0 is a default.
   const isDefault = (name: string): boolean => stored[name] === 0 && !outputWith(schema, json, { [name]: "0" });
@@ -41,19 +41,23 @@ function warnOfCoercion(schema: StandardSchema, given: Fields, json: string): vo
     (name) => somePair([given[name]], [stored[name]], isCoerced) && !isDefault(name),
   );
   if (field === undefined) return;
-  const text = `in ${quotedKey(field)}, a schema stores null or "" as 0, "null" or 1970, or "false" as true`;
-  warnWithCode("HOLDFAST_COERCED_VALUE", `${text}: make the field nullable, or convert the value before the write`);
+  const text = `the schema of ${quotedKey(field)} stores null or "" as 0, "null" or 1970, or "false" as true`;
+  warnOfCollection(
+    collection,
+    "HOLDFAST_COERCED_VALUE",
+    `${text}: make the field nullable, or convert the value before the write`,
+  );
 }
 
 /** The checks that depend on the stored JSON, if there is any. @throws KvError INVALID_VALUE */
 export function checkReplacement(declaration: Declaration, write: Write, before?: string): void {
   checkSortedDates(declaration, write, before);
-  if (before !== undefined && masksStored(declaration.schema, write, before)) warnOfToJson();
+  if (before !== undefined && masksStored(declaration.schema, write, before)) warnOfToJson(declaration.name);
 }
 
-export function warnOfToJson(): void {
+export function warnOfToJson(collection: string): void {
   const advice = "if it hides a secret, that is lost, so wrap the value after the read";
-  warnWithCode("HOLDFAST_TO_JSON", `a toJSON makes a collection store another value than it was given: ${advice}`);
+  warnOfCollection(collection, "HOLDFAST_TO_JSON", `a toJSON stores another value than was given: ${advice}`);
 }
 
 /** What `Number`, `String`, `Boolean` and `new Date` make of an empty value, or of "false". */
@@ -63,7 +67,11 @@ function isCoerced(given: unknown, stored: unknown): boolean {
 }
 
 /** A field that the schema takes, but that a toJSON of the whole record omits. It warns of a mask. */
-export function hiddenField(schema: StandardSchema, given: Fields, { text, record }: Encoded): string | undefined {
+export function hiddenField(
+  { name: collection, schema }: Declaration,
+  given: Fields,
+  { text, record }: Encoded,
+): string | undefined {
   if (!hasToJson(given) && !hasToJson(record)) return undefined;
   const shown = [given, record].filter((value) => hasToJson(value)).map((value) => fieldsIn(JSON.stringify(value)));
   const read = outputWith(schema, text, {});
@@ -72,7 +80,7 @@ export function hiddenField(schema: StandardSchema, given: Fields, { text, recor
     const meant = outputWith(schema, text, { [name]: value });
     if (!meant || isSameJson(meant[name], read?.[name])) continue;
     if (shown.some((fields) => !Object.hasOwn(fields, name))) return name;
-    warnOfToJson();
+    warnOfToJson(collection);
   }
   return undefined;
 }
@@ -104,7 +112,7 @@ function jsonOf(value: unknown): unknown {
   return jsonIn(jsonTextOf(value) ?? "");
 }
 
-function checkSortedDates({ indexes }: Declaration, { at, given, after }: Write, before = ""): void {
+function checkSortedDates({ name: collection, indexes }: Declaration, { at, given, after }: Write, before = ""): void {
   for (const { name, sort } of indexes)
     for (const { field } of sort) {
       const value = after.record[field];
@@ -116,21 +124,30 @@ function checkSortedDates({ indexes }: Declaration, { at, given, after }: Write,
           at,
           `has a year after 9999 in ${quotedKey(field)}, which the index ${name} cannot sort: use 9999`,
         );
-      warnOfDateOrder(name);
+      warnOfDateOrder(collection, name);
     }
 }
 
-export function warnOfDateOrder(index: string): void {
+export function warnOfDateOrder(collection: string, index: string): void {
   const advice = "store a Date, with a year from 0 to 9999";
-  warnWithCode("HOLDFAST_DATE_ORDER", `the index ${index} sorts a date with an offset or a sign as text: ${advice}`);
+  warnOfCollection(
+    collection,
+    "HOLDFAST_DATE_ORDER",
+    `the index ${index} sorts a date with an offset or a sign as text: ${advice}`,
+  );
 }
 
 /** `insert` makes the id before the schema sees the record. Programs rely on its order. */
-export function warnOfDefaultId(schema: StandardSchema, text: string): void {
-  if (askedForId.has(schema)) return;
-  askedForId.add(schema);
+export function warnOfDefaultId(declaration: Declaration, text: string): void {
+  if (askedForId.has(declaration)) return;
+  askedForId.add(declaration);
+  const { name: collection, schema } = declaration;
   const id = outputWith(schema, text, { id: undefined })?.["id"];
   // A coercion makes "undefined" of a missing id, and any UUID is as good as ours.
   if (typeof id === "string" && !/^(|undefined|[\da-f-]{36})$/.test(id))
-    warnWithCode("HOLDFAST_DEFAULT_ID", "insert makes a UUID, and ignores the schema's default for id: pass the id");
+    warnOfCollection(
+      collection,
+      "HOLDFAST_DEFAULT_ID",
+      "insert makes a UUID, and ignores the schema's default for id: pass the id",
+    );
 }

@@ -3,9 +3,9 @@
 import { badRequest } from "../../../errors.ts";
 import { type Fields, isObject } from "../../../json.ts";
 import { quotedKey } from "../../../text.ts";
-import type { StandardSchema } from "../../schema.ts";
-import { warnWithCode } from "../../warnings.ts";
+import { warnOfCollection } from "../../warnings.ts";
 import { recordOf } from "../arguments.ts";
+import type { Declaration } from "../declaration.ts";
 import { declares } from "./probes.ts";
 import { isSameJson, ownField, unshare } from "./trees.ts";
 import { storedFields } from "./record-json.ts";
@@ -22,7 +22,7 @@ export function givenPatch(patch: unknown, ignoreUndefined = false): Fields {
 }
 
 /** If the function returns its record, or a copy of it, the fields that it has deleted are removed. */
-export function computedPatch(compute: (record: Fields) => unknown, record: Fields): Fields {
+export function computedPatch(collection: string, compute: (record: Fields) => unknown, record: Fields): Fields {
   unshare(record);
   const had = { ...record };
   const returned = compute(record);
@@ -37,7 +37,8 @@ export function computedPatch(compute: (record: Fields) => unknown, record: Fiel
   const isCopy = "id" in result && Object.keys(result).some((name) => name !== "id" && result[name] === had[name]);
   const [kept] = isCopy ? lacking : deleted;
   if (kept !== undefined)
-    warnWithCode(
+    warnOfCollection(
+      collection,
       "HOLDFAST_OMITTED_FIELD",
       `update keeps the field ${quotedKey(kept)}, which its function leaves out: to remove it, return it as undefined`,
     );
@@ -48,7 +49,12 @@ export function computedPatch(compute: (record: Fields) => unknown, record: Fiel
  * @param before The stored JSON, and `after` what the patch makes of it.
  * @throws KvError BAD_REQUEST for a path, such as `home.city`
  */
-export function checkNames(schema: StandardSchema, patch: Fields, before: string, after: string): void {
+export function checkNames(
+  { name: collection, schema }: Declaration,
+  patch: Fields,
+  before: string,
+  after: string,
+): void {
   const old = storedFields(before);
   const added = Object.keys(patch).filter((name) => !Object.hasOwn(old, name));
   if (added.length === 0) return;
@@ -65,14 +71,21 @@ export function checkNames(schema: StandardSchema, patch: Fields, before: string
   );
   const unknown = ignored.slice(0, PROBED_NAMES_MAX).find((name) => !declares(schema, after, name));
   if (unknown !== undefined)
-    warnWithCode(
+    warnOfCollection(
+      collection,
       "HOLDFAST_UNKNOWN_FIELD",
       `a patch of update has the undeclared field ${quotedKey(unknown)}: correct its name, or leave it out`,
     );
 }
 
 /** An undefined value is often a field that a request did not have. */
-export function warnOfErasure(patch: Fields, before: string, after: string, isComputed: boolean): void {
+export function warnOfErasure(
+  collection: string,
+  patch: Fields,
+  before: string,
+  after: string,
+  isComputed: boolean,
+): void {
   const unset = Object.keys(patch).filter((name) => patch[name] === undefined);
   if (unset.length === 0) return;
   const [old, stored] = [storedFields(before), storedFields(after)];
@@ -82,5 +95,5 @@ export function warnOfErasure(patch: Fields, before: string, after: string, isCo
     ? "ignoreUndefined does not apply to the result of a function, so leave the field out to keep it"
     : "pass { ignoreUndefined: true } to keep such fields, or false to remove them without this warning";
   const text = `update removes the field ${quotedKey(erased)}, which is undefined in its patch`;
-  warnWithCode("HOLDFAST_UNDEFINED_ERASES", `${text}: ${advice}`);
+  warnOfCollection(collection, "HOLDFAST_UNDEFINED_ERASES", `${text}: ${advice}`);
 }

@@ -8,7 +8,6 @@ import { isObject } from "../../../json.ts";
 import { ATOMIC_BATCH_KEYS } from "../../../limits.ts";
 import { clearTimeout, nextIteration, setTimeout } from "../../../process/timers.ts";
 import { onAbort } from "../../abort.ts";
-import { untracked } from "../../transactions/forgotten-tx.ts";
 import { limitsOf } from "../arguments.ts";
 import { entriesOf, type StoredIndex } from "../format.ts";
 import { withDetails } from "../record-codec.ts";
@@ -160,7 +159,7 @@ class Load {
     try {
       while (batch.stored < batch.records.length) {
         const { at } = batch.records[batch.stored] as Insertion;
-        const write = (): Promise<void> => untracked(() => store.write(at, options, insertRest));
+        const write = (): Promise<void> => store.write(at, options, insertRest);
         await (this.#delaysClose ? store.internals.gate.continue(write) : write());
         batch.stored += batch.sent;
       }

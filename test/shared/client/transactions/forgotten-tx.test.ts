@@ -42,15 +42,16 @@ test.for<[string, (kv: KvClient) => Promise<unknown>]>([
   ["nested kv.transaction", (kv) => kv.transaction((tx) => tx.delete("secret"))],
   ["stream.add .* use tx.add", (kv) => kv.stream("secret").add(1)],
   ["stream.delete", (kv) => kv.stream("secret").delete()],
-  ["'s insert .* pass { tx }", (kv) => declared({}, kv).insert({})],
-  ["'s update .* pass { tx }", (kv) => declared({}, kv).update("secret", {})],
-  ["'s delete .* pass { tx }", (kv) => declared({}, kv).delete("secret")],
+  ['"users", insert .* pass { tx }', (kv) => declared({}, kv).insert({})],
+  ['"users", update .* pass { tx }', (kv) => declared({}, kv).update("secret", {})],
+  ['"users", delete .* pass { tx }', (kv) => declared({}, kv).delete("secret")],
 ])("warns once, without keys or values: %s", async ([pattern, write]) => {
-  if (pattern.includes("{ tx }")) await prepared({});
+  const isOfCollection = pattern.includes("{ tx }");
+  if (isOfCollection) await prepared({});
   await kv.transaction(async (tx) => {
     await tx.get("read");
     await write(kv);
-    await kv.put("second", "1");
+    await (isOfCollection ? declared({}).put({ id: "second" }) : kv.put("second", "1"));
   });
   expect(warnings).toHaveLength(1);
   expect(warnings[0]).toMatch(new RegExp(`^HOLDFAST_WRITE_WITHOUT_TX .*${pattern}`));
