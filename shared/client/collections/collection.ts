@@ -15,7 +15,7 @@ import { declarationOf } from "./declaration.ts";
 import { parseKey, type RecordKey, recordKey, recordPrefix, scopeOf } from "./format.ts";
 import { newId } from "./ids.ts";
 import { iterate, list, type PageOptions, reportInvalid, tryDecode } from "./lists/pages.ts";
-import { checkLosses, checkReplacement, warnOfDefaultId, type Write } from "./values/losses.ts";
+import { checkLosses, checkReplacement, warnOfDefaultId } from "./values/losses.ts";
 import { checkNames, computedPatch, givenPatch, warnOfErasure } from "./values/patches.ts";
 import { Queries } from "./queries.ts";
 import { decode, encode, encodePatch } from "./record-codec.ts";
@@ -128,7 +128,7 @@ class TenantRecords {
     const given = { id: at.id, ...fields };
     const { text, record } = encode(declaration.schema, at, given);
     const write = { at, given, after: { text, record } };
-    this.#examine(write);
+    checkLosses(declaration, write);
     if (id === undefined) warnOfDefaultId(declaration, text);
     const change: Insertion["change"] = (before) => {
       if (before) throw duplicate(this.#store, "id");
@@ -145,7 +145,7 @@ class TenantRecords {
     const at = this.#at(fields["id"]);
     const { text, record } = encode(this.#store.declaration.schema, at, fields);
     const write = { at, given: fields, after: { text, record } };
-    this.#examine(write);
+    checkLosses(this.#store.declaration, write);
     await writeRecord(this.#store, at, options, (before) => {
       checkReplacement(this.#store.declaration, write, before?.text);
       return { text, expiry: expiryOf(options) };
@@ -182,7 +182,7 @@ class TenantRecords {
       const patched = encodePatch(declaration.schema, at, text, fields);
       checkNames(declaration, fields, text, patched.text);
       const write = { at, given: fields, after: patched };
-      this.#examine(write);
+      checkLosses(declaration, write);
       checkReplacement(declaration, write, text);
       const maySurprise = given ? options.ignoreUndefined === undefined : options.ignoreUndefined;
       if (maySurprise) warnOfErasure(this.#name, fields, text, patched.text, !given);
@@ -262,11 +262,6 @@ class TenantRecords {
     checkCall(this.#name, mode, options);
     const problems = audit(this.#store, this.#audited, mode, options);
     return await (mode === "repair" ? inSteps(mode, problems) : problems);
-  }
-
-  #examine(write: Write): void {
-    checkLosses(this.#store.declaration, write);
-    this.#queries.unusualFields.learn(write);
   }
 
   #at(id: unknown): RecordKey {

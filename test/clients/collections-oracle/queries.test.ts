@@ -8,34 +8,39 @@ import { idsOf, kv, names, prepared, useStore } from "../../shared/client/collec
 import { useWarnings, warned } from "../../shared/client/collections/warned.ts";
 import { toArray } from "../../support/to-array.ts";
 import { HAS_PACKAGES } from "../packages.ts";
-import { deploys, LIBRARIES, meaningOf, schemaIn } from "./libraries.ts";
+import { deploys, DIALECTS, meaningOf, schemaIn } from "./libraries.ts";
 import { forAll, refused, VALUES } from "./values.ts";
 
 useStore();
 useWarnings();
 
-/** A type, with the values of four records and of one more query. */
-const COLUMNS = fc
-  .constantFrom(...(Object.keys(VALUES) as (keyof typeof VALUES)[]))
-  .chain((type) =>
-    fc.record({ type: fc.constant(type), values: fc.array(VALUES[type], { minLength: 5, maxLength: 5 }) }),
-  );
+/** The manual's exception: a query applies these only if the schema reveals its fields. */
+const CUSTOM_TRANSFORMS = new Set(["slug", "domain"]);
+const TYPES = Object.keys(VALUES) as (keyof typeof VALUES)[];
 const FAR = new Date(8.64e15);
 
-describe.skipIf(!HAS_PACKAGES).each(LIBRARIES)("%s", (library) => {
+describe.skipIf(!HAS_PACKAGES).each(DIALECTS)("$library, $form", (dialect) => {
+  const isPlain = dialect.form === "plain";
+  /** A type, with the values of four records and of one more query. */
+  const column = fc
+    .constantFrom(...TYPES.filter((type) => isPlain || !CUSTOM_TRANSFORMS.has(type)))
+    .chain((type) =>
+      fc.record({ type: fc.constant(type), values: fc.array(VALUES[type], { minLength: 5, maxLength: 5 }) }),
+    );
+
   test("a query takes what a write takes, and finds nothing else", () =>
     forAll(
       25,
-      fc.tuple(fc.array(COLUMNS, { minLength: 1, maxLength: 3 }), fc.boolean()),
+      fc.tuple(fc.array(column, { minLength: 1, maxLength: 3 }), fc.boolean()),
       async ([columns, isUnique]) => {
         const by = names(columns.length);
         const named = <Value>(values: Value[]) => Object.fromEntries(values.map((value, at) => [by[at]!, value]));
         const written = (row: number) =>
           columns.map(({ type, values }) => (type === "tags" ? [values[row]] : values[row]));
         const meant = (row: number) =>
-          JSON.stringify(written(row).map((it, at) => meaningOf(library, columns[at]!.type, it)));
+          JSON.stringify(written(row).map((it, at) => meaningOf(dialect, columns[at]!.type, it)));
         const index = isUnique ? { unique: { it: by } } : { indexes: { it: { by } } };
-        const users = await deploys(library)(named(columns.map(({ type }) => type)), index);
+        const users = await deploys(dialect)(named(columns.map(({ type }) => type)), index);
         const rows = [0, 1, 2, 3].filter(
           (row, _, all) => !isUnique || all.find((it) => meant(it) === meant(row)) === row,
         );
@@ -43,10 +48,10 @@ describe.skipIf(!HAS_PACKAGES).each(LIBRARIES)("%s", (library) => {
         for (const row of [0, 1, 2, 3, 4]) {
           const where = named(columns.map(({ values }) => values[row]));
           const ids = rows.filter((other) => meant(other) === meant(row)).map(String);
-          // The manual's one exception: the spellings of three fields may be too many to try.
+          // As the manual says, the guesses for three fields may be too many to try.
           const found = await (isUnique ? users.find("it", where) : users.count("it", where));
           const codes = warned();
-          if (columns.length > 2 && codes.join() === "MANY_SPELLINGS") continue;
+          if (!isPlain && columns.length > 2 && codes.join() === "MANY_SPELLINGS") continue;
           assert.deepEqual(codes, []);
           if (isUnique) {
             assert.equal((found as Fields | null)?.["id"], ids[0]);
@@ -66,12 +71,12 @@ describe.skipIf(!HAS_PACKAGES).each(LIBRARIES)("%s", (library) => {
       const values = type === "date" ? fc.option(VALUES.date, { nil: FAR }) : VALUES[type];
       const bound = fc.option(values, { nil: undefined });
       const meant = (value: unknown) => {
-        const json = meaningOf(library, type, value) as string;
+        const json = meaningOf(dialect, type, value) as string;
         return type === "date" ? Date.parse(json) : json;
       };
       const cases = fc.tuple(fc.array(values, { minLength: 2 }), fc.array(fc.tuple(bound, bound), { minLength: 4 }));
       return forAll(8, cases, async ([given, ranges]) => {
-        const users = await deploys(library)({ it: type }, { indexes: { it: { sort: ["it"] } } });
+        const users = await deploys(dialect)({ it: type }, { indexes: { it: { sort: ["it"] } } });
         const held: unknown[] = [];
         for (const it of given)
           if ((await users.insert({ it }).catch(refused)) === "refused") assert.equal(it, FAR);
@@ -95,7 +100,7 @@ describe.skipIf(!HAS_PACKAGES).each(LIBRARIES)("%s", (library) => {
   );
 
   test("a loop meets each record once, wherever it moves it", async () => {
-    const schema = schemaIn(library, { group: "lower", price: "number" });
+    const schema = schemaIn(dialect, { group: "lower", price: "number" });
     const declaration = { schema, indexes: { it: { by: ["group"], sort: ["price"] } } };
     const [listing, writing] = [await prepared(declaration), await prepared(declaration)];
     const moves = fc.tuple(fc.constantFrom("update", "tx", "leave", "delete"), fc.integer({ min: -20, max: 200 }));
@@ -119,7 +124,7 @@ describe.skipIf(!HAS_PACKAGES).each(LIBRARIES)("%s", (library) => {
 
   test("a find of what was just inserted succeeds, or warns", () =>
     forAll(6, fc.constantFrom(null, "x"), async (deletedAt) => {
-      const users = await deploys(library)(
+      const users = await deploys(dialect)(
         { email: "text", deletedAt: "any" },
         { unique: { it: ["email", "deletedAt"] } },
       );

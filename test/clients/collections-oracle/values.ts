@@ -28,6 +28,8 @@ export const VALUES = {
   upper: WORDS,
   lower: WORDS,
   tags: WORDS,
+  slug: WORDS,
+  domain: WORDS,
   number: NUMBERS,
   digits: NUMBERS,
   date: DATES,

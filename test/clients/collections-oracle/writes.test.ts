@@ -11,7 +11,7 @@ import { useWarnings, warned } from "../../shared/client/collections/warned.ts";
 import { soon } from "../../support/polling.ts";
 import { toArray } from "../../support/to-array.ts";
 import { HAS_PACKAGES } from "../packages.ts";
-import { deploys, LIBRARIES, schemaIn, type Type } from "./libraries.ts";
+import { deploys, DIALECTS, schemaIn, type Type } from "./libraries.ts";
 import { forAll, refused } from "./values.ts";
 
 useStore();
@@ -64,9 +64,9 @@ function assertRightOrWarned(actual: unknown, meant: unknown): void {
   assert.equal(codes.length === 0, isDeepStrictEqual(actual, meant), JSON.stringify({ actual, meant, codes }));
 }
 
-describe.skipIf(!HAS_PACKAGES).each(LIBRARIES)("%s", (library) => {
+describe.skipIf(!HAS_PACKAGES).each(DIALECTS)("$library, $form", (dialect) => {
   test("a patch does what it says", async () => {
-    const users = await deploys(library)({ name: "text", phone: "optional", home: "home" });
+    const users = await deploys(dialect)({ name: "text", phone: "optional", home: "home" });
     const optional = fc.record({ phone: fc.constant("1"), home: fc.constant({ city: "old" }) }, { requiredKeys: [] });
     await forAll(8, optional, async (fields) => {
       for (const row of [...HURRIED_PATCHES, ...CLEAR_PATCHES]) {
@@ -96,7 +96,7 @@ describe.skipIf(!HAS_PACKAGES).each(LIBRARIES)("%s", (library) => {
       30,
       fc.tuple(values, fc.constantFrom("insert", "put", "update")),
       async ([[type, it, meant], call]) => {
-        const users = await deploys(library)({ it: type });
+        const users = await deploys(dialect)({ it: type });
         if (call === "update") await users.insert({ id: "1", it: 1 });
         warned();
         await (call === "update" ? users.update("1", { it }) : users[call]({ id: "1", it }));
@@ -107,7 +107,7 @@ describe.skipIf(!HAS_PACKAGES).each(LIBRARIES)("%s", (library) => {
 
   test("a change of one record's default reaches no other record", () =>
     forAll(6, fc.boolean(), async (isPatch) => {
-      const deploy = deploys(library);
+      const deploy = deploys(dialect);
       const old = await deploy({});
       for (const id of "12") await old.insert({ id });
       const users = await deploy({ sharing: "sharing" });
@@ -118,7 +118,7 @@ describe.skipIf(!HAS_PACKAGES).each(LIBRARIES)("%s", (library) => {
     }));
 
   test("a deep record can be updated, or is refused", async () => {
-    const users = await deploys(library)({ name: "lower", tree: "any" });
+    const users = await deploys(dialect)({ name: "lower", tree: "any" });
     for (const levels of [100, 1_500, 20_000]) {
       const tree: unknown = JSON.parse(`${'{"a":'.repeat(levels)}1${"}".repeat(levels)}`);
       if ((await users.put({ id: "1", name: "old", tree }).catch(refused)) === "refused") assert.ok(levels > 1_500);
@@ -134,7 +134,7 @@ describe.skipIf(!HAS_PACKAGES).each(LIBRARIES)("%s", (library) => {
       fc.boolean(),
     );
     return forAll(4, cases, async ([type, indexes, hasTenant]) => {
-      const [deploy, options] = [deploys(library), { unique: { it: ["it"] }, indexes }];
+      const [deploy, options] = [deploys(dialect), { unique: { it: ["it"] }, indexes }];
       const old = await deploy({ it: "text" }, options);
       await (hasTenant ? old.tenant("acme") : old).insert({ it: " 1E3" });
       await deploy({ it: type }, options);
@@ -144,7 +144,7 @@ describe.skipIf(!HAS_PACKAGES).each(LIBRARIES)("%s", (library) => {
 
   test("check warns of an index that can never have a value", async () => {
     for (const field of ["email", "emial", "phone", "home"]) {
-      const users = await deploys(library)(
+      const users = await deploys(dialect)(
         { email: "text", phone: "optional", home: "home" },
         { unique: { it: [field] } },
       );
@@ -155,17 +155,17 @@ describe.skipIf(!HAS_PACKAGES).each(LIBRARIES)("%s", (library) => {
 
   test("a rewrite by older code keeps the newer fields, or warns", async () => {
     for (const newer of [{}, { phone: "1" }, { home: { city: "Rome", zip: "1" } }]) {
-      const deploy = deploys(library);
+      const deploy = deploys(dialect);
       const users = await deploy({ phone: "optional", home: "any" });
       const before = await users.insert({ id: "1", ...HOME, ...newer });
-      await (await deploy({}, { schema: schemaIn(library, { home: "home" }, true) })).rewrite();
+      await (await deploy({}, { schema: schemaIn(dialect, { home: "home" }, true) })).rewrite();
       assertRightOrWarned(await users.get("1"), before);
     }
   });
 
   test("with onInvalid, pages are full of valid records, and each other one is reported once", () =>
     forAll(5, fc.tuple(fc.array(fc.boolean()), fc.integer({ min: 1, max: 3 })), async ([valid, limit]) => {
-      const [deploy, indexes, reported] = [deploys(library), { all: {} }, [] as unknown[]];
+      const [deploy, indexes, reported] = [deploys(dialect), { all: {} }, [] as unknown[]];
       const old = await deploy({ it: "any" }, { indexes });
       const users = await deploy(
         { it: "text" },

@@ -61,7 +61,7 @@ export function warnOfToJson(collection: string): void {
 }
 
 /** What `Number`, `String`, `Boolean` and `new Date` make of an empty value, or of "false". */
-function isCoerced(given: unknown, stored: unknown): boolean {
+export function isCoerced(given: unknown, stored: unknown): boolean {
   if (given === null) return stored === 0 || stored === "null" || stored === "1970-01-01T00:00:00.000Z";
   return given === "" ? stored === 0 : stored === true && (given === "false" || given === "0");
 }

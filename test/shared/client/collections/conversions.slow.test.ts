@@ -31,14 +31,11 @@ test.each<[string, object]>([
     expect([await users.find("one", { it }), await users.count("many", { it }), warned()]).toEqual([null, 0, []]);
 });
 
-test.each<[object, unknown, unknown]>([
-  [{ schema: schemaOf((record) => typeof record["it"] === "number" && record) }, 5, "5"],
-  [mapping((it) => String(it).replaceAll(" ", "-")), "a b", "a b"],
-])("a miss that a conversion would avoid warns (%#)", async (options, written, it) => {
-  const users = await prepared({ ...BY_IT, ...options });
-  await users.insert({ it: written });
+test("a miss that a conversion would avoid warns", async () => {
+  const users = await prepared({ ...BY_IT, schema: schemaOf((record) => typeof record["it"] === "number" && record) });
+  await users.insert({ it: 5 });
   expect([await users.find("one", { it: "7" }), warned()]).toEqual([null, []]);
-  expect([await users.find("one", { it }), warned()]).toEqual([null, ["UNCONVERTED_QUERY"]]);
+  expect([await users.find("one", { it: "5" }), warned()]).toEqual([null, ["UNCONVERTED_QUERY"]]);
 });
 
 test("a transaction that has missed runs again if another spelling is inserted", async () => {

@@ -1,0 +1,62 @@
+// Finds the schemas of a record's fields, through public properties of zod, valibot and ArkType.
+// No other file knows those libraries.
+//
+// A step around the object, such as `preprocess` or `transform`, can change any field. So such a
+// schema reveals none, and neither does a union, or a schema of another library.
+import type { StandardSchema } from "../../schema.ts";
+
+type ByName = Readonly<Record<string, StandardSchema>>;
+type FieldSchemas = ReadonlyMap<string, StandardSchema>;
+
+interface OfZod {
+  readonly shape?: ByName;
+  readonly def?: { readonly checks?: readonly { readonly type?: string }[] };
+}
+
+interface OfValibot {
+  readonly kind?: string;
+  readonly entries?: ByName;
+  readonly pipe?: readonly OfValibot[];
+}
+
+interface OfArkType {
+  readonly props?: readonly { readonly key: string; readonly value: StandardSchema }[];
+}
+
+const known = new WeakMap<StandardSchema, FieldSchemas | undefined>();
+
+/** @returns the declared fields by name, or undefined if the schema does not reveal them */
+export function fieldSchemasOf(schema: StandardSchema): FieldSchemas | undefined {
+  if (!known.has(schema)) {
+    const fields = revealedBy(schema);
+    known.set(schema, fields && new Map(Object.entries(fields)));
+  }
+  return known.get(schema);
+}
+
+function revealedBy(schema: StandardSchema): ByName | undefined {
+  const { vendor } = schema["~standard"] as { readonly vendor?: string };
+  if (vendor === "zod") return revealedByZod(schema as OfZod);
+  if (vendor === "valibot") return revealedByValibot(schema as OfValibot);
+  return vendor === "arktype" ? revealedByArkType(schema as OfArkType) : undefined;
+}
+
+/** A check of the type `custom` is a `refine`. Any other may be an `overwrite`. */
+function revealedByZod({ shape, def }: OfZod): ByName | undefined {
+  return def?.checks?.some(({ type }) => type !== "custom") ? undefined : shape;
+}
+
+function revealedByValibot({ entries, pipe = [] }: OfValibot): ByName | undefined {
+  const [first, ...steps] = pipe;
+  if (!first) return entries;
+  return steps.every(({ kind }) => kind === "validation" || kind === "metadata") ? revealedByValibot(first) : undefined;
+}
+
+function revealedByArkType(schema: OfArkType): ByName | undefined {
+  try {
+    const { props } = schema;
+    return props && Object.fromEntries(props.map(({ key, value }) => [key, value]));
+  } catch {
+    return undefined; // the getter throws for a pipe and for a union
+  }
+}

@@ -1,0 +1,98 @@
+// What a query learns from the schema of a field, and which requests that saves.
+import { describe, expect, test, vi } from "vitest";
+import { kv, prepared, type Users, useStore } from "../../shared/client/collections/users.ts";
+import { useWarnings, warned } from "../../shared/client/collections/warned.ts";
+import { HAS_PACKAGES } from "../packages.ts";
+import { compiled, LIBRARIES, type Library, schemaIn } from "./libraries.ts";
+
+useStore();
+useWarnings();
+
+const INDEXES = { unique: { one: ["it"] }, indexes: { many: { by: ["it"] }, sorted: { sort: ["it"] } } };
+
+/** The reads of a call, apart from those of the definition and of records. */
+async function indexReadsOf(call: () => Promise<unknown>): Promise<number> {
+  const spies = [vi.spyOn(kv, "scanPage"), vi.spyOn(kv, "get"), vi.spyOn(kv, "count")];
+  for (const spy of spies) spy.mockClear();
+  await call();
+  const reads = spies.flatMap((spy) => spy.mock.calls.map(([read]) => JSON.stringify(read)));
+  return reads.filter((read) => !/:definition~|:record:/.test(read)).length;
+}
+
+async function holding(field: string, it: unknown): Promise<Users> {
+  const schema = compiled("zod", `return it.object({ id: it.string(), it: ${field} })`);
+  const users = await prepared({ ...INDEXES, schema });
+  await users.insert({ it });
+  return users;
+}
+
+describe.skipIf(!HAS_PACKAGES).each(LIBRARIES)("%s", (library) => {
+  const dialect = { library, form: "plain" } as const;
+
+  test.each([
+    ["text", 1],
+    ["optional", 1],
+    ["lower", 2],
+    ["tags", 2],
+  ] as const)("a miss under the type %s reads %i groups", async (type, reads) => {
+    const users = await prepared({ ...INDEXES, schema: schemaIn(dialect, { it: type }) });
+    const where = { it: " Xq7b" };
+    expect(await indexReadsOf(() => users.find("one", where))).toBe(reads);
+    expect(await indexReadsOf(() => users.list("many", where))).toBe(reads);
+    expect(await indexReadsOf(() => users.count("many", where))).toBe(reads);
+  });
+
+  test("a miss of four plain ids does not warn", async () => {
+    const schema = schemaIn(dialect, { a: "text", b: "text", c: "text", d: "text" });
+    const users = await prepared({ schema, unique: { one: ["a", "b", "c", "d"] } });
+    expect([await users.find("one", { a: "aB", b: "cD", c: "eF", d: "gH" }), warned()]).toEqual([null, []]);
+  });
+
+  test("a value that its field refuses is a miss, which warns if only its type is wrong", async () => {
+    const users = await prepared({ ...INDEXES, schema: schemaIn(dialect, { it: "strictNumber" }) });
+    await users.insert({ it: 5 });
+    expect([await indexReadsOf(() => users.find("one", { it: "Five" })), warned()]).toEqual([1, []]);
+    expect([await users.find("one", { it: "5" }), warned()]).toEqual([null, ["UNCONVERTED_QUERY"]]);
+  });
+
+  test("a record from before a transform is found by its own value", async () => {
+    await (await prepared(INDEXES)).insertMany(["Ann", "ann"].map((it) => ({ id: it, it })));
+    const users = await prepared({ ...INDEXES, schema: schemaIn(dialect, { it: "lower" }) });
+    expect(await users.find("one", { it: "Ann" })).toMatchObject({ id: "Ann" });
+  });
+});
+
+describe.skipIf(!HAS_PACKAGES)("unusual schemas", () => {
+  test.each<[string, unknown, unknown, number]>([
+    ['it.string().min(3).catch("none")', "none", "x", 0],
+    ["it.number().min(0).catch(5)", 5, -1, 0],
+    ["it.boolean().catch(false)", false, "garbage", 0],
+    ['it.string().transform((role) => (role === "admin" ? role : "user"))', "user", "bdmin", 0],
+    ["it.coerce.boolean()", true, "false", 0],
+    ["it.coerce.number()", 0, "", 0],
+    ["it.coerce.number().catch(5)", 5, "5", 1],
+    ["it.array(it.string().toLowerCase()).catch([])", ["a"], "A", 1],
+    ["it.array(it.string().toLowerCase()).min(2)", ["a", "b"], "A", 1],
+    ['it.array(it.string()).transform((tags) => [...new Set(["all", ...tags])])', ["a"], "b", 0],
+  ])("under %s with %j, %j finds %i", async (field, written, it, count) => {
+    const users = await holding(field, written);
+    expect(await users.count("many", { it })).toBe(count);
+  });
+
+  test.each<[Library, string]>([
+    ["zod", "object.overwrite(lower)"],
+    ["zod/v3", "object.transform(lower)"],
+    ["zod/mini", "object.check(it.overwrite(lower))"],
+    ["valibot", "it.pipe(it.pipe(object, it.transform(lower)), it.check(() => true))"],
+    ["arktype", "object.pipe(lower)"],
+  ])("in %s, a query heeds the step %s", async (library, step) => {
+    const object =
+      library === "arktype" ? 'it.type({ it: "string" })' : "it.object({ id: it.string(), it: it.string() })";
+    const lower = "(record) => ({ ...record, it: record.it.toLowerCase() })";
+    const schema = compiled(library, `const object = ${object}, lower = ${lower}; return ${step}`);
+    const users = await prepared({ ...INDEXES, schema });
+    await users.insert({ it: "Ann" });
+    expect(await users.count("many", { it: "ANN" })).toBe(1);
+    expect(await users.count("sorted", {}, { startsWith: "A" })).toBe(1);
+  });
+});
