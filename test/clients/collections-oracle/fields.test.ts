@@ -42,6 +42,22 @@ describe.skipIf(!HAS_PACKAGES).each(LIBRARIES)("%s", (library) => {
     expect(await indexReadsOf(() => users.count("many", where))).toBe(reads);
   });
 
+  test.each([
+    ["text", "b", "B"],
+    ["lower", "b", "B"],
+    ["upper", "b", "b"],
+    ["strictNumber", 5, "5"],
+    ["number", 5, 5],
+    ["flag", true, "true"],
+    ["date", new Date(2e12), new Date(2e12)],
+    ["date", new Date(2e12), "2026-05"],
+  ] as const)("a bound of the type %s costs no read (%#)", async (type, it, from) => {
+    const users = await prepared({ ...INDEXES, schema: schemaIn(dialect, { it: type }) });
+    await users.insert({ it });
+    expect(await indexReadsOf(() => users.list("sorted", {}, { from }))).toBe(1);
+    expect(await users.count("sorted", {}, { from })).toBe(1);
+  });
+
   test("a miss of four plain ids does not warn", async () => {
     const schema = schemaIn(dialect, { a: "text", b: "text", c: "text", d: "text" });
     const users = await prepared({ schema, unique: { one: ["a", "b", "c", "d"] } });
@@ -77,6 +93,19 @@ describe.skipIf(!HAS_PACKAGES)("unusual schemas", () => {
   ])("under %s with %j, %j finds %i", async (field, written, it, count) => {
     const users = await holding(field, written);
     expect(await users.count("many", { it })).toBe(count);
+  });
+
+  test.each<[string, unknown, object, number]>([
+    ["it.email().toLowerCase()", "ann@x.org", { startsWith: "ANN@" }, 1],
+    ["it.number().min(1900).max(2100)", 1999, { to: "9999" }, 1],
+    ["it.iso.date()", "2026-05-17", { from: "2026-05" }, 1],
+    ['it.enum(["low", "top"])', "top", { from: "top" }, 1],
+    ["it.string().length(10).toUpperCase()", "abcdefghij", { startsWith: "ab" }, 3],
+    ["it.union([it.string(), it.number()])", 4, { to: "5" }, 3],
+  ])("under %s, %j is within %j, after %i reads", async (field, written, range, reads) => {
+    const users = await holding(field, written);
+    expect(await indexReadsOf(() => users.count("sorted", {}, range))).toBe(reads);
+    expect(await users.count("sorted", {}, range)).toBe(1);
   });
 
   test.each<[Library, string]>([

@@ -67,7 +67,7 @@ describe.skipIf(!HAS_PACKAGES).each(DIALECTS)("$library, $form", (dialect) => {
 
   test.each(["number", "date", "flag", "lower", "upper", "text"] as const)(
     "a range of the type %s is right",
-    (type) => {
+    async (type) => {
       const values = type === "date" ? fc.option(VALUES.date, { nil: FAR }) : VALUES[type];
       const bound = fc.option(values, { nil: undefined });
       const meant = (value: unknown) => {
@@ -75,8 +75,10 @@ describe.skipIf(!HAS_PACKAGES).each(DIALECTS)("$library, $form", (dialect) => {
         return type === "date" ? Date.parse(json) : json;
       };
       const cases = fc.tuple(fc.array(values, { minLength: 2 }), fc.array(fc.tuple(bound, bound), { minLength: 4 }));
-      return forAll(8, cases, async ([given, ranges]) => {
-        const users = await deploys(dialect)({ it: type }, { indexes: { it: { sort: ["it"] } } });
+      const collection = await deploys(dialect)({ it: type }, { indexes: { it: { sort: ["it"] } } });
+      let tenants = 0;
+      await forAll(8, cases, async ([given, ranges]) => {
+        const users = collection.tenant(String(tenants++));
         const held: unknown[] = [];
         for (const it of given)
           if ((await users.insert({ it }).catch(refused)) === "refused") assert.equal(it, FAR);

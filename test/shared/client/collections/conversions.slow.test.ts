@@ -62,12 +62,10 @@ test("a transaction with many misses commits, and still finds other spellings", 
 test("a bound without a clear meaning is refused, and the start of a date is not", async () => {
   const users = await prepared(DATES);
   await users.insert({ it: "2026-05-01T10:00:00Z" });
-  for (const to of ["", "soon", true, "1777629600000", "2026-05-01 11:00", "2026-05-01T11:00:00 02:00"])
+  for (const to of ["", "soon", true, "1777629600000", "2026-05-01 11:00 pm", "2026-05-01T11:00:00 02:00"])
     await expect(users.count("it", {}, { to })).rejects.toThrow("sorts dates");
-  const scans = vi.spyOn(kv, "scanPage");
-  for (const to of ["2027", "2026-06", "2026-05-01\uffff", "~", new Date(2e12)])
+  for (const to of ["2026-05-01 11:00", "2027", "2026-06", "2026-05-01\uffff", "~", new Date(2e12)])
     expect(await users.count("it", {}, { from: "", to })).toBe(1);
-  expect(scans).not.toHaveBeenCalled();
   expect(await users.count("it", {}, { to: Number.MAX_SAFE_INTEGER })).toBe(1);
 });
 

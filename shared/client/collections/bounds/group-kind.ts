@@ -1,0 +1,74 @@
+// Reads the type and case of a group's sorted values, where their field's schema cannot tell.
+//
+// If the first and the last value of a group have one type, so have all between them. The result is
+// never cached, because another group, or this one later, may hold other types.
+import { fieldsIn } from "../../../json.ts";
+import type { Entry } from "../../entry.ts";
+import type { RangeOptions } from "../types.ts";
+import { limitsOf } from "../arguments.ts";
+import { encodeValue, recordKey, type StoredIndex } from "../format.ts";
+import { prefixOf } from "../lists/ranges.ts";
+import type { Store } from "../store.ts";
+import { SIGNED_YEAR, STORED_DATE } from "../values/dates.ts";
+import { warnOfDateOrder } from "../values/losses.ts";
+import { converts } from "../values/spellings.ts";
+import { PlainView, textOf } from "../views.ts";
+import { firstEntries } from "../walk.ts";
+import { hasCase, type Kind } from "./kind.ts";
+
+/** The groups of one query count as one. */
+export interface Group {
+  readonly scope: string;
+  readonly index: StoredIndex;
+  readonly prefixes: ReadonlySet<string>;
+}
+
+/** @param casing If the field has told it. */
+export async function kindOfGroup(
+  store: Store,
+  group: Group,
+  options: RangeOptions,
+  casing: Kind["casing"],
+): Promise<Kind | "empty" | "mixed"> {
+  const { index, prefixes } = group;
+  const scan = { from: encodeValue(false), ...limitsOf(options) };
+  const reads = [...prefixes].flatMap((prefix) =>
+    [false, true].map((reverse) => firstEntries(store.client, { ...scan, prefix, reverse }, 1)),
+  );
+  const ends = (await Promise.all(reads)).flat();
+  if (ends.length === 0) return "empty";
+  const values = ends.map(({ key }) => key.slice(prefixOf(key).length, key.indexOf("#", prefixOf(key).length)));
+  if (values.every((value) => value === "0" || value === "1")) return { type: "booleans" };
+  if (values.every((value) => value.charAt(0) > "=")) return { type: "numbers" };
+  if (!values.every((value) => value.startsWith("="))) return "mixed";
+  const texts = values.map((value) => value.slice(1));
+  if (texts.some((text) => SIGNED_YEAR.test(text))) warnOfDateOrder(store.declaration.name, index.name);
+  if (texts.every((text) => STORED_DATE.test(text))) return { type: "dates" };
+  const type = texts.some((text) => /^\d{4}-\d\d(?!\d)/.test(text)) ? "dated text" : "text";
+  const needsCasing = casing === undefined && [options.from, options.to, options.startsWith].some(hasCase);
+  return { type, casing: needsCasing ? await casingAt(store, group, ends, options) : casing };
+}
+
+/** Asks the schema whether it changes the case of the field in these records. */
+async function casingAt(
+  store: Store,
+  { scope, index }: Group,
+  ends: readonly Entry[],
+  options: RangeOptions,
+): Promise<Kind["casing"]> {
+  const [field] = index.sort;
+  if (!field || field.ignoreCase) return "kept";
+  const { client, declaration } = store;
+  const named = ends.slice(0, 2).map((entry) => recordKey(scope, textOf(entry)));
+  for (const record of await store.readRecords(new PlainView(client, options), named)) {
+    const held = record && fieldsIn(record.text)[field.field];
+    if (!record || typeof held !== "string") continue;
+    const sample = held.toLowerCase() === held.toUpperCase() ? `a${held}` : held;
+    const [lower, upper] = [sample.toLowerCase(), sample.toUpperCase()];
+    const maps = (given: string, stored: string): boolean =>
+      converts(declaration.schema, record.text, field, given, stored);
+    if (held === held.toLowerCase() && maps(upper, lower)) return "lower";
+    if (held === held.toUpperCase() && maps(lower, upper)) return "upper";
+  }
+  return "kept";
+}

@@ -1,0 +1,12 @@
+// What a bound has to know of the sorted values.
+
+export interface Kind {
+  /** `dated text` begins with a date in another form than a Date's. */
+  readonly type: "booleans" | "numbers" | "dates" | "dated text" | "text";
+  /** What the schema does to the case of text. Undefined if that is not known. */
+  readonly casing?: "lower" | "upper" | "kept" | undefined;
+}
+
+export function hasCase(value: unknown): value is string {
+  return typeof value === "string" && value.toLowerCase() !== value.toUpperCase();
+}
