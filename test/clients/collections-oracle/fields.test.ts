@@ -108,6 +108,12 @@ describe.skipIf(!HAS_PACKAGES)("unusual schemas", () => {
     expect(await users.count("sorted", {}, range)).toBe(1);
   });
 
+  test("a toJSON cannot omit a declared field that takes any value", async () => {
+    const schema = compiled("zod", "return it.looseObject({ id: it.string(), it: it.any().optional() })");
+    const users = await prepared({ schema });
+    await expect(users.put({ id: "1", it: 1, toJSON: () => ({ id: "1" }) })).rejects.toThrow("toJSON omits");
+  });
+
   test.each<[Library, string]>([
     ["zod", "object.overwrite(lower)"],
     ["zod/v3", "object.transform(lower)"],

@@ -57,6 +57,7 @@ const TYPES = {
   date: coerced("date", "new Date"),
   truthy: coerced("boolean", "Boolean"),
   flag: converted('(given) => [true, "true", "on", "1", 1].includes(given)'),
+  url: converted("(given) => new URL(given)"),
   masked: converted('(given) => ({ given, toJSON: () => "***" })'),
   home: alike("it.optional(it.object({ city: it.string() }))", '[{ city: "string" }, "?"]'),
   sharing: {

@@ -57,6 +57,7 @@ const HURRIED_PATCHES: typeof CLEAR_PATCHES = [
   [{ $set: NAME }, NAME],
   [{ "home.city": "new" }, HOME],
   [{ "home[city]": "new" }, HOME],
+  [(user: Fields) => ({ ...user, "home.city": "new" }), HOME],
 ];
 
 function assertRightOrWarned(actual: unknown, meant: unknown): void {
@@ -78,6 +79,28 @@ describe.skipIf(!HAS_PACKAGES).each(DIALECTS)("$library, $form", (dialect) => {
         assertRightOrWarned(await users.get("1"), result === "refused" ? before : meant);
       }
     });
+  });
+
+  test("a form can be spread into a patch, beside its converted field", async () => {
+    const users = await deploys(dialect)({ tags: "tags" });
+    await users.insert({ id: "1", tags: ["a"] });
+    for (const tags of [["a"], ["a", "b"]])
+      assert.deepEqual((await users.update("1", { "tags[]": tags.at(-1), tags }))?.["tags"], tags);
+  });
+
+  test("a URL is stored in its normal form, without a warning", async () => {
+    const users = await deploys(dialect)({ it: "url" });
+    const { it } = await users.insert({ it: "https://Example.org" });
+    assert.deepEqual([String(it), warned()], ["https://example.org/", []]);
+  });
+
+  test("a toJSON may omit an undeclared field, but no declared one", async () => {
+    const users = await deploys(dialect)({ phone: "optional" });
+    const hiding = (fields: Fields): Fields => Object.assign(Object.create({ toJSON: () => ({ id: "1" }) }), fields);
+    assert.deepEqual(await users.put(hiding({ id: "1", isDirty: true })), { id: "1" });
+    // The other libraries would drop that field anyway.
+    assert.deepEqual(warned(), dialect.library === "arktype" ? ["TO_JSON"] : []);
+    await assert.rejects(users.put(hiding({ id: "1", isDirty: true, phone: "1" })), /"phone", which its toJSON omits/);
   });
 
   test("a write stores what was meant", () => {

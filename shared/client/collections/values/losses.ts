@@ -8,7 +8,7 @@ import { warnOfCollection } from "../../warnings.ts";
 import { SIGNED_YEAR, WITH_OFFSET } from "./dates.ts";
 import type { Declaration } from "../declaration.ts";
 import type { RecordKey } from "../format.ts";
-import { outputWith } from "./probes.ts";
+import { declares, outputWith } from "./probes.ts";
 import { type Encoded, invalid } from "../record-codec.ts";
 import { hasToJson, isSameJson, ownField, somePair } from "./trees.ts";
 import { storedFields } from "./record-json.ts";
@@ -66,7 +66,7 @@ export function isCoerced(given: unknown, stored: unknown): boolean {
   return given === "" ? stored === 0 : stored === true && (given === "false" || given === "0");
 }
 
-/** A field that the schema takes, but that a toJSON of the whole record omits. It warns of a mask. */
+/** A declared field that a toJSON of the whole record omits. It warns of any other loss. */
 export function hiddenField(
   { name: collection, schema }: Declaration,
   given: Fields,
@@ -79,7 +79,7 @@ export function hiddenField(
     if (value === record[name]) continue;
     const meant = outputWith(schema, text, { [name]: value });
     if (!meant || isSameJson(meant[name], read?.[name])) continue;
-    if (shown.some((fields) => !Object.hasOwn(fields, name))) return name;
+    if (shown.some((fields) => !Object.hasOwn(fields, name)) && declares(schema, text, name)) return name;
     warnOfToJson(collection);
   }
   return undefined;
@@ -105,7 +105,7 @@ function masksStored(schema: StandardSchema, { given, after }: Write, before: st
 }
 
 function isWrapper(value: unknown): boolean {
-  return hasToJson(value) && !types.isDate(value);
+  return hasToJson(value) && !types.isDate(value) && !(value instanceof URL);
 }
 
 function jsonOf(value: unknown): unknown {

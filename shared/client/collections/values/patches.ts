@@ -47,7 +47,7 @@ export function computedPatch(collection: string, compute: (record: Fields) => u
 
 /**
  * @param before The stored JSON, and `after` what the patch makes of it.
- * @throws KvError BAD_REQUEST for a path, such as `home.city`
+ * @throws KvError BAD_REQUEST for a path, such as `home.city`, in a patch without `home`
  */
 export function checkNames(
   { name: collection, schema }: Declaration,
@@ -63,19 +63,22 @@ export function checkNames(
   for (const [name, head = ""] of heads.filter(([, first]) => first !== undefined).slice(0, PROBED_NAMES_MAX)) {
     const isApplied = !Object.hasOwn(patch, head) && Object.hasOwn(old, head) && !isSameJson(old[head], stored[head]);
     const isPath = isObject(ownField(stored, head)) || (!Object.hasOwn(stored, head) && declares(schema, after, head));
-    if (isPath && !isApplied && !declares(schema, after, name))
+    if (!isPath || isApplied || declares(schema, after, name)) continue;
+    if (!Object.hasOwn(patch, head))
       throw badRequest(`a patch cannot have the path ${quotedKey(name)}: replace ${quotedKey(head)} as a whole`);
+    // A form that is spread into a patch has `tags[]` beside the converted `tags`.
+    warnOfUnknown(collection, name);
   }
   const ignored = added.filter(
     (name) => patch[name] !== undefined && (!Object.hasOwn(stored, name) || OPERATOR.test(name)),
   );
   const unknown = ignored.slice(0, PROBED_NAMES_MAX).find((name) => !declares(schema, after, name));
-  if (unknown !== undefined)
-    warnOfCollection(
-      collection,
-      "HOLDFAST_UNKNOWN_FIELD",
-      `a patch of update has the undeclared field ${quotedKey(unknown)}: correct its name, or leave it out`,
-    );
+  if (unknown !== undefined) warnOfUnknown(collection, unknown);
+}
+
+function warnOfUnknown(collection: string, field: string): void {
+  const text = `a patch of update has the undeclared field ${quotedKey(field)}`;
+  warnOfCollection(collection, "HOLDFAST_UNKNOWN_FIELD", `${text}: correct its name, or leave it out`);
 }
 
 /** An undefined value is often a field that a request did not have. */

@@ -3,6 +3,7 @@
 import { type Fields, fieldsIn, jsonTextOf } from "../../../json.ts";
 import { KvError } from "../../../errors.ts";
 import { type StandardSchema, validated } from "../../schema.ts";
+import { fieldSchemasOf } from "./field-schemas.ts";
 
 /** No schema has this field. */
 const UNDECLARED = "holdfastProbe";
@@ -18,6 +19,7 @@ export function outputWith(schema: StandardSchema, text: string, changes: Fields
 
 /** Whether the schema treats the field differently from one that it does not know. */
 export function declares(schema: StandardSchema, text: string, field: string): boolean {
+  if (fieldSchemasOf(schema)?.has(field)) return true;
   const reactionTo = (name: string): string => {
     try {
       const output = parseWith(schema, text, { [name]: [[]] });

@@ -99,10 +99,13 @@ class Account {
   }
 }
 
-test("a field that the record's toJSON omits is refused, unless it is stored or derived", async () => {
-  const plain = await prepared({});
+test("a declared field that the record's toJSON omits is refused, unless it is stored or derived", async () => {
+  const isValid = ({ hash = "" }: Fields): boolean => typeof hash === "string";
+  const plain = await prepared({ schema: schemaOf((it) => isValid(it) && it) });
   await plain.insert({ id: "a", hash: "old" });
-  const users = declared({ schema: schemaOf((it) => Object.assign(new Account(), it, { derived: it["name"] })) });
+  const users = declared({
+    schema: schemaOf((it) => isValid(it) && Object.assign(new Account(), it, { derived: it["name"] })),
+  });
   await expect(users.insert({ hash: "new" })).rejects.toThrow("toJSON omits");
   await expect(plain.put(Object.assign(new Account(), { id: "a", hash: "new" }))).rejects.toThrow("toJSON omits");
   for (const hash of ["new", undefined]) await expect(users.update("a", { hash })).rejects.toThrow("toJSON omits");
