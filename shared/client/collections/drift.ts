@@ -10,7 +10,8 @@ import type { Declaration } from "./declaration.ts";
 import type { Seen } from "./definition.ts";
 import { entriesOf, groupsOf, parseKey, type RecordKey, recordKey, scopeOf } from "./format.ts";
 import { hiddenField, isMasked, warnOfToJson } from "./values/losses.ts";
-import { declares, outputWith } from "./values/probes.ts";
+import { fieldSchemasOf } from "./values/field-schemas.ts";
+import { outputWith } from "./values/probes.ts";
 import type { Encoded } from "./record-codec.ts";
 import type { Store, StoredRecord } from "./store.ts";
 import { isSameJson, ownField, somePair } from "./values/trees.ts";
@@ -126,7 +127,7 @@ export class EmptyFields {
   readonly #declaration: Declaration;
   /** Those without a value so far, and whether one held what an index counts as null. */
   readonly #holdsObject: Map<string, boolean>;
-  #sample: string | undefined;
+  #hasRecords = false;
 
   constructor(declaration: Declaration) {
     this.#declaration = declaration;
@@ -136,7 +137,7 @@ export class EmptyFields {
 
   note(text: string): void {
     if (this.#holdsObject.size === 0) return;
-    if (this.#sample === undefined && outputWith(this.#declaration.schema, text, {})) this.#sample = text;
+    this.#hasRecords = true;
     const stored = fieldsIn(text);
     for (const field of this.#holdsObject.keys()) {
       const values = [ownField(stored, field)].flat();
@@ -146,9 +147,12 @@ export class EmptyFields {
   }
 
   warn(): void {
+    if (!this.#hasRecords) return;
     const { name, schema } = this.#declaration;
     for (const [field, holdsObject] of this.#holdsObject) {
-      if (this.#sample === undefined || (!holdsObject && declares(schema, this.#sample, field))) continue;
+      // A union does not reveal its fields, and the member with this one may have no record yet.
+      const isUndeclared = fieldSchemasOf(schema)?.has(field) === false;
+      if (!holdsObject && !isUndeclared) continue;
       const text = `no record has a value for the indexed field ${quotedKey(field)}`;
       const advice = holdsObject ? "an object counts as null, so index a scalar" : "check its spelling";
       warnOfCollection(name, "HOLDFAST_EMPTY_INDEX", `${text}: ${advice}`);

@@ -114,6 +114,14 @@ describe.skipIf(!HAS_PACKAGES)("unusual schemas", () => {
     await expect(users.put({ id: "1", it: 1, toJSON: () => ({ id: "1" }) })).rejects.toThrow("toJSON omits");
   });
 
+  test("check does not warn before a member of a union has a record", async () => {
+    const person = 'it.object({ id: it.string(), kind: it.literal("person") })';
+    const firm = 'it.object({ id: it.string(), kind: it.literal("firm"), it: it.string() })';
+    const users = await prepared({ ...INDEXES, schema: compiled("zod", `return it.union([${person}, ${firm}])`) });
+    await users.insert({ kind: "person" });
+    expect([await users.check(), warned()]).toEqual([[], []]);
+  });
+
   test.each<[Library, string]>([
     ["zod", "object.overwrite(lower)"],
     ["zod/v3", "object.transform(lower)"],

@@ -42,6 +42,7 @@ const CLEAR_PATCHES: [unknown, Fields, object?][] = [
   [(user: Mutable) => ({ ...withoutPhone(user), ...NAME }), { ...NO_PHONE, ...NAME }],
   [(user: Mutable) => Object.assign(user, HOME), HOME],
   [({ id }: Fields) => ({ id, ...NAME }), NAME],
+  [() => ({ id: "1", name: "old", ...HOME }), HOME],
 ];
 const HURRIED_PATCHES: typeof CLEAR_PATCHES = [
   [{ ...NAME, ...NO_PHONE }, NAME],
@@ -166,13 +167,15 @@ describe.skipIf(!HAS_PACKAGES).each(DIALECTS)("$library, $form", (dialect) => {
   });
 
   test("check warns of an index that can never have a value", async () => {
+    // As the manual says, only a plain object shows that a field is undeclared.
+    const reported = dialect.form === "plain" ? ["emial", "home"] : ["home"];
     for (const field of ["email", "emial", "phone", "home"]) {
       const users = await deploys(dialect)(
         { email: "text", phone: "optional", home: "home" },
         { unique: { it: [field] } },
       );
       await users.insert({ email: "a", ...HOME });
-      assert.deepEqual([await users.check(), warned()], [[], ["emial", "home"].includes(field) ? ["EMPTY_INDEX"] : []]);
+      assert.deepEqual([await users.check(), warned()], [[], reported.includes(field) ? ["EMPTY_INDEX"] : []]);
     }
   });
 

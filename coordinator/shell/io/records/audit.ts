@@ -1,7 +1,6 @@
 // The actions check and repair. They end with status 1 while a problem remains, and name the
 // command for it.
 import type { CollectionProblem } from "../../../../shared/client/collections/types.ts";
-import { warned } from "../../../../shared/client/warnings.ts";
 import { KvError } from "../../../../shared/errors.ts";
 import { COLLECTION_PROBLEMS_MAX } from "../../../../shared/limits.ts";
 import { hiddenPrefix } from "../../../../shared/model/applications.ts";
@@ -44,8 +43,6 @@ async function walk(
   { context, target, collection }: Action,
   mode: Mode,
 ): Promise<{ readonly records: number; readonly problems: readonly CollectionProblem[] }> {
-  // Without the schema, an optional field that no record has yet would look misspelt.
-  warned.add(`HOLDFAST_EMPTY_INDEX ${collection.name}`);
   let records = 0;
   // A large group of an index has many pages without a record.
   let pages = 0;
