@@ -12,7 +12,7 @@ import { checkCall, checkId, checkName, fieldsOf, limitsOf, recordOf } from "./a
 import { audit, type Mode } from "./audit.ts";
 import type { Client } from "./client.ts";
 import { declarationOf } from "./declaration.ts";
-import { parseKey, type RecordKey, recordKey, recordPrefix, scopeOf } from "./format.ts";
+import { parseKey, type RecordKey, recordKey, recordPrefix, scopeOf, tenantOf } from "./format.ts";
 import { newId } from "./ids.ts";
 import { iterate, list, type PageOptions, reportInvalid, tryDecode } from "./lists/pages.ts";
 import { checkLosses, checkReplacement, warnOfDefaultId } from "./values/losses.ts";
@@ -41,6 +41,7 @@ interface UpdateOptions extends RecordWriteOptions {
 /** The methods that only the whole collection has. */
 interface Upkeep {
   tenant(name: string): TenantRecords;
+  tenants(options?: CommitOptions): AsyncGenerator<string, void, undefined>;
   prepare(options?: UpkeepOptions): Promise<void>;
   prune(options?: UpkeepOptions): Promise<void>;
   rewrite(options?: UpkeepOptions): Promise<void>;
@@ -51,7 +52,7 @@ export function createCollection(client: Client, name: string, declared: unknown
   const store = new Store(client, declarationOf(name, declared));
   const queries = new Queries(store);
   const checked =
-    (method: keyof Omit<Upkeep, "tenant">, run: typeof prepare): Upkeep["prepare"] =>
+    (method: keyof Omit<Upkeep, "tenant" | "tenants">, run: typeof prepare): Upkeep["prepare"] =>
     async (options = NO_OPTIONS) => {
       checkCall(name, method, options);
       await inSteps(method, store.advising(run(store, options)));
@@ -61,6 +62,7 @@ export function createCollection(client: Client, name: string, declared: unknown
       checkName("a tenant", tenant);
       return new TenantRecords(store, queries, tenant);
     },
+    tenants: (options: CommitOptions = NO_OPTIONS) => tenantsOf(store, options),
     prepare: checked("prepare", prepare),
     prune: checked("prune", prune),
     rewrite: checked("rewrite", rewrite),
@@ -234,14 +236,8 @@ class TenantRecords {
       }
   }
 
-  async *#pages(scan: ScanPageOptions): AsyncGenerator<ScanPageWithEntries, void, undefined> {
-    const prefix = recordPrefix(this.#scope);
-    let cursor: string | undefined;
-    do {
-      const page = await this.#store.advising(this.#store.client.scanPage({ ...scan, prefix, cursor }));
-      yield page;
-      ({ cursor } = page);
-    } while (cursor !== undefined);
+  #pages(scan: ScanPageOptions): AsyncGenerator<ScanPageWithEntries, void, undefined> {
+    return pagesOf(this.#store, { ...scan, prefix: recordPrefix(this.#scope) });
   }
 
   async clear(options: UpkeepOptions = NO_OPTIONS): Promise<void> {
@@ -272,6 +268,29 @@ class TenantRecords {
   #decode({ at, text, json }: StoredRecord): Fields {
     return decode(this.#store.declaration.schema, at, text, json);
   }
+}
+
+async function* tenantsOf(store: Store, options: CommitOptions): AsyncGenerator<string, void, undefined> {
+  const { root, declaration } = store;
+  checkCall(declaration.name, "tenants", options);
+  const seen = new Set<string>();
+  for await (const { keys } of pagesOf(store, { prefix: root, pageKeys: SCAN_LIMIT_MAX, ...limitsOf(options) }))
+    for (const key of keys) {
+      const at = parseKey(root, key);
+      const tenant = at && "id" in at ? tenantOf(root, at.scope) : undefined;
+      if (!tenant || seen.has(tenant)) continue;
+      seen.add(tenant);
+      yield tenant;
+    }
+}
+
+async function* pagesOf(store: Store, scan: ScanPageOptions): AsyncGenerator<ScanPageWithEntries, void, undefined> {
+  let cursor: string | undefined;
+  do {
+    const page = await store.advising(store.client.scanPage({ ...scan, cursor }));
+    yield page;
+    ({ cursor } = page);
+  } while (cursor !== undefined);
 }
 
 /** The error of one step may say that nothing was changed, which is not true of the whole call. */

@@ -19,6 +19,7 @@ const ADAPTER_PAGES = [
   "docs/adapters.md",
   "docs/better-auth.md",
   "docs/collections.md",
+  "docs/migrations.md",
   "docs/queries.md",
   "docs/recipes.md",
   "docs/schemas.md",

@@ -101,6 +101,10 @@ const RECORDS: Calls = {
       await issues.get("new"),
     ]),
   "calls with a tx of another prefix": (issues, kv) => kv.prefix("other:").transaction((tx) => issues.get("1", { tx })),
+  tenants: async (issues) => {
+    await issues.tenant(NON_ASCII).insert(NEW);
+    return await all(issues.tenants(TIME_LIMITS));
+  },
   tenant: async (issues) => {
     const acme = issues.tenant("acme");
     await acme.insert({ ...NEW, id: "1" });

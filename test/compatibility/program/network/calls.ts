@@ -131,6 +131,7 @@ const COLLECTIONS: Table = {
     count: (issues) => issues.count("rank", WEB),
     "count without an index": (issues) => issues.count(),
     all: (issues) => all(issues.all()),
+    tenants: (issues) => all(issues.tenants()),
     clear: (issues) => issues.clear(),
     check: (issues) => issues.check(),
     repair: (issues) => issues.repair(),
