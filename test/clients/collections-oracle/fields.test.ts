@@ -108,6 +108,12 @@ describe.skipIf(!HAS_PACKAGES)("unusual schemas", () => {
     expect(await users.count("sorted", {}, range)).toBe(1);
   });
 
+  test("a field of dates as text takes a Date as a bound, and refuses other text", async () => {
+    const users = await holding("it.iso.datetime()", new Date(2e12));
+    expect([await users.count("sorted", {}, { from: new Date(2e12) }), warned()]).toEqual([1, []]);
+    await expect(users.count("sorted", {}, { from: "5/17/2026" })).rejects.toThrow("sorts dates");
+  });
+
   test("a toJSON cannot omit a declared field that takes any value", async () => {
     const schema = compiled("zod", "return it.looseObject({ id: it.string(), it: it.any().optional() })");
     const users = await prepared({ schema });

@@ -65,7 +65,8 @@ export async function convertBounds<Options extends RangeOptions>(
 /** Whether the field's kind suffices for a bound. Only the group shows whether text holds dates. */
 function settles(told: Kind, side: Side, given: unknown): boolean {
   if (boundFor(told, side, given) === undefined) return false;
-  if (told.type !== "text") return true;
+  if (!told.type.endsWith("text")) return true;
+  if (told.type === "dated text" && dateBound(given) !== given) return false;
   const text = String(scalarOf(side, given));
   const differsAmongDates = ONE_DIGIT.test(text) || (WITH_TIME.test(text) && !STORED_DATE.test(text));
   if (differsAmongDates && side !== "startsWith") return false;

@@ -3,7 +3,7 @@
 import type { StandardSchema } from "../../schema.ts";
 import type { IndexedField } from "../format.ts";
 import { conversionsOf } from "../values/conversions.ts";
-import { STORED_DATE } from "../values/dates.ts";
+import { DATED_TEXT, STORED_DATE } from "../values/dates.ts";
 import { fieldSchemasOf } from "../values/field-schemas.ts";
 import { hasCase, type Kind } from "./kind.ts";
 
@@ -52,7 +52,8 @@ function kindFor(field: StandardSchema, samples: readonly unknown[]): Kind | "mi
   if (outputs.every((output) => typeof output === "number")) return { type: "numbers" };
   if (!outputs.every((output) => typeof output === "string")) return "mixed";
   if (outputs.every((output) => STORED_DATE.test(output))) return { type: "dates" };
-  return { type: "text", casing: casingOf(conversions.filter(({ output }) => hasCase(output))) };
+  const type = outputs.every((output) => DATED_TEXT.test(output)) ? "dated text" : "text";
+  return { type, casing: casingOf(conversions.filter(({ output }) => hasCase(output))) };
 }
 
 function casingOf(conversions: readonly Conversion[]): Kind["casing"] {

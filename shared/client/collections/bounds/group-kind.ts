@@ -9,7 +9,7 @@ import { limitsOf } from "../arguments.ts";
 import { encodeValue, recordKey, type StoredIndex } from "../format.ts";
 import { prefixOf } from "../lists/ranges.ts";
 import type { Store } from "../store.ts";
-import { SIGNED_YEAR, STORED_DATE } from "../values/dates.ts";
+import { DATED_TEXT, SIGNED_YEAR, STORED_DATE } from "../values/dates.ts";
 import { warnOfDateOrder } from "../values/losses.ts";
 import { converts } from "../values/spellings.ts";
 import { PlainView, textOf } from "../views.ts";
@@ -44,7 +44,7 @@ export async function kindOfGroup(
   const texts = values.map((value) => value.slice(1));
   if (texts.some((text) => SIGNED_YEAR.test(text))) warnOfDateOrder(store.declaration.name, index.name);
   if (texts.every((text) => STORED_DATE.test(text))) return { type: "dates" };
-  const type = texts.some((text) => /^\d{4}-\d\d(?!\d)/.test(text)) ? "dated text" : "text";
+  const type = texts.some((text) => DATED_TEXT.test(text)) ? "dated text" : "text";
   const needsCasing = casing === undefined && [options.from, options.to, options.startsWith].some(hasCase);
   return { type, casing: needsCasing ? await casingAt(store, group, ends, options) : casing };
 }
