@@ -200,7 +200,7 @@ class TenantRecords {
   }
 
   list(name: string, where: unknown, options: PageOptions = NO_OPTIONS): Promise<RecordPage<Fields>> {
-    return this.#store.advising(list(this.#store, this.#queries, { scope: this.#scope, name, where }, options));
+    return list(this.#store, this.#queries, { scope: this.#scope, name, where }, options);
   }
 
   iterate(name: string, where: unknown, options: PageOptions = NO_OPTIONS): AsyncGenerator<Fields, void, undefined> {
@@ -210,8 +210,8 @@ class TenantRecords {
   async count(name?: string | CommitOptions, where?: unknown, options: RangeOptions = NO_OPTIONS): Promise<number> {
     if (where === undefined && (name === undefined || isObject(name))) return await this.#countAll(name);
     checkCall(this.#name, "count", options);
-    return await this.#store.advising(
-      this.#queries.count({ scope: this.#scope, name: name as string, where }, options),
+    return await this.#store.read(options, (view) =>
+      this.#queries.count(view, { scope: this.#scope, name: name as string, where }, options),
     );
   }
 

@@ -77,3 +77,19 @@ export class Loop {
     return this.#direction * compareKeys(sortKey, this.#position) > 0 ? "ahead" : "behind";
   }
 }
+
+/**
+ * A transaction reads few enough records to remember them all. It must not rely on reports, which
+ * also come from other transactions.
+ */
+export class TransactionLoop {
+  readonly #met = new Set<string>();
+
+  admit(id: string): boolean {
+    const isNew = !this.#met.has(id);
+    this.#met.add(id);
+    return isNew;
+  }
+
+  close(): void {}
+}

@@ -1,9 +1,10 @@
 // Scripted scenarios for ranges in transactions (R).
-import type { KvClient } from "../../../shared/client/client.ts";
+import type { KvClient, StandardSchema } from "../../../shared/client/client.ts";
 import { randomId } from "../../../shared/client/streams/format.ts";
 import { journalNames } from "../../../shared/model/journal.ts";
 import { chunkOf, headKey, lockKey } from "../../../shared/model/stream.ts";
 import { rangeVersion } from "../../../shared/protocol/range-check.ts";
+import { sleep } from "../workloads/application.ts";
 import type { Message, Passing } from "../world/network.ts";
 import { withClient } from "./client-library.ts";
 import { readerAt } from "./direct-reads.ts";
@@ -120,6 +121,33 @@ function libraryRace(cluster: ScriptedCluster): Promise<unknown> {
     await Promise.all([kv.stream("log").add("first"), book(kv, "ann"), book(kv, "bob")]);
     return (await kv.count({ prefix: "room~" })).count;
   });
+}
+
+interface Booking {
+  readonly id: string;
+  readonly room: string;
+  readonly at: number;
+}
+
+/** The same in a collection, whose schema hides its fields, and stores the room in lower case. */
+function collectionRace(room: string, bounds: { readonly from?: number; readonly to?: number }): Script {
+  const validate = (given: unknown) => ({
+    value: { ...(given as Booking), room: (given as Booking).room.toLowerCase() },
+  });
+  const schema: StandardSchema<Booking> = { "~standard": { version: 1, validate } };
+  const race = async (kv: KvClient): Promise<number> => {
+    const bookings = kv.collection("bookings", { schema, indexes: { byRoom: { by: ["room"], sort: ["at"] } } });
+    await bookings.prepare();
+    const book = (id: string): Promise<void> =>
+      kv.transaction(async (tx) => {
+        const taken = await bookings.count("byRoom", { room }, { ...bounds, tx });
+        await sleep(50); // both have counted
+        if (taken === 0) await bookings.insert({ id, room, at: 9 }, { tx });
+      });
+    await Promise.all([book("ann"), book("bob")]);
+    return await bookings.count("byRoom", { room });
+  };
+  return { run: (cluster) => withClient(cluster, race), withRule: 1, withoutRule: 2 };
 }
 
 export const RANGE_SCRIPTS: Scripts = {
@@ -271,6 +299,8 @@ export const RANGE_SCRIPTS: Scripts = {
 
   R7: { ...race(false), ...ALONE },
   "R7-at-once": { ...SWAPPED, ...ALONE },
+  "R8-empty": collectionRace("attic", { from: 9, to: 11 }),
+  "R8-spelling": collectionRace("ATTIC", {}),
   "R8-batch": { run: libraryRace, withRule: 1, withoutRule: 2 },
 
   // The second add waits for the first, and the third could join it (S8).

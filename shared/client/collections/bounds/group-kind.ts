@@ -12,12 +12,13 @@ import type { Store } from "../store.ts";
 import { DATED_TEXT, SIGNED_YEAR, STORED_DATE } from "../values/dates.ts";
 import { warnOfDateOrder } from "../values/losses.ts";
 import { converts } from "../values/spellings.ts";
-import { PlainView, textOf } from "../views.ts";
+import { type QueryView, textOf } from "../views.ts";
 import { firstEntries } from "../walk.ts";
 import { hasCase, type Kind } from "./kind.ts";
 
 /** The groups of one query count as one. */
 export interface Group {
+  readonly view: QueryView;
   readonly scope: string;
   readonly index: StoredIndex;
   readonly prefixes: ReadonlySet<string>;
@@ -30,10 +31,23 @@ export async function kindOfGroup(
   options: RangeOptions,
   casing: Kind["casing"],
 ): Promise<Kind | "empty" | "mixed"> {
-  const { index, prefixes } = group;
+  for (const view of group.view.probes) {
+    const kind = await kindOfEnds(store, { ...group, view }, options, casing);
+    if (kind !== "empty") return kind;
+  }
+  return "empty";
+}
+
+async function kindOfEnds(
+  store: Store,
+  group: Group,
+  options: RangeOptions,
+  casing: Kind["casing"],
+): Promise<Kind | "empty" | "mixed"> {
+  const { view, index, prefixes } = group;
   const scan = { from: encodeValue(false), ...limitsOf(options) };
   const reads = [...prefixes].flatMap((prefix) =>
-    [false, true].map((reverse) => firstEntries(store.client, { ...scan, prefix, reverse }, 1)),
+    [false, true].map((reverse) => firstEntries(store.entriesIn(view, index), { ...scan, prefix, reverse }, 1)),
   );
   const ends = (await Promise.all(reads)).flat();
   if (ends.length === 0) return "empty";
@@ -46,21 +60,16 @@ export async function kindOfGroup(
   if (texts.every((text) => STORED_DATE.test(text))) return { type: "dates" };
   const type = texts.some((text) => DATED_TEXT.test(text)) ? "dated text" : "text";
   const needsCasing = casing === undefined && [options.from, options.to, options.startsWith].some(hasCase);
-  return { type, casing: needsCasing ? await casingAt(store, group, ends, options) : casing };
+  return { type, casing: needsCasing ? await casingAt(store, group, ends) : casing };
 }
 
 /** Asks the schema whether it changes the case of the field in these records. */
-async function casingAt(
-  store: Store,
-  { scope, index }: Group,
-  ends: readonly Entry[],
-  options: RangeOptions,
-): Promise<Kind["casing"]> {
+async function casingAt(store: Store, { view, scope, index }: Group, ends: readonly Entry[]): Promise<Kind["casing"]> {
   const [field] = index.sort;
   if (!field || field.ignoreCase) return "kept";
-  const { client, declaration } = store;
+  const { declaration } = store;
   const named = ends.slice(0, 2).map((entry) => recordKey(scope, textOf(entry)));
-  for (const record of await store.readRecords(new PlainView(client, options), named)) {
+  for (const record of await store.readRecords(view, named)) {
     const held = record && fieldsIn(record.text)[field.field];
     if (!record || typeof held !== "string") continue;
     const sample = held.toLowerCase() === held.toUpperCase() ? `a${held}` : held;

@@ -6,7 +6,7 @@ import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, SCAN_LIMIT_DEFAULT } from "../../..
 import { CallDeadline } from "../../connection/takeover-signs.ts";
 import { hasExpired } from "../../deadline.ts";
 import { checkCall } from "../arguments.ts";
-import { Loop } from "../loops.ts";
+import { Loop, TransactionLoop } from "../loops.ts";
 import type { Page, Queries, Query } from "../queries.ts";
 import { decode } from "../record-codec.ts";
 import type { Store, StoredRecord } from "../store.ts";
@@ -32,7 +32,8 @@ export async function list(
   // By id, because a record that moves can be in two reads.
   const items = new Map<string, Fields>();
   let next: string | undefined; // set when the page is full
-  let page = await queries.list(query, filter ? { ...options, offset: 0, limit: limit + 1 } : options);
+  const read = (asked: PageOptions): Promise<Page> => store.read(asked, (view) => queries.list(view, query, asked));
+  let page = await read(filter ? { ...options, offset: 0, limit: limit + 1 } : options);
   for (;;) {
     for (const stored of page.items) {
       if (items.has(stored.at.id)) continue;
@@ -45,10 +46,11 @@ export async function list(
       if (items.size === limit) next = cursorAt(page.index, stored.sortKey);
     }
     if (page.next === undefined) return { items: [...items.values()], next: undefined };
-    const isLate = Boolean(filter) && hasExpired(deadline);
+    // A transaction has a deadline of its own, and a limit on its reads.
+    const isLate = Boolean(filter) && !options.tx && hasExpired(deadline);
     if (next !== undefined && (!filter || isLate)) return { items: [...items.values()], next };
     if (isLate) throw tooFewMatches(deadline.totalMs);
-    page = await queries.list(query, { ...options, offset: 0, after: page.next, limit: limitAfter(page) });
+    page = await read({ ...options, offset: 0, after: page.next, limit: limitAfter(page) });
   }
 }
 
@@ -73,10 +75,11 @@ export async function* iterate(
   const isWanted = selectorOf(options);
   let { after } = options;
   let offset = options.filter ? 0 : options.offset;
-  let loop: Loop | undefined;
+  let loop: Loop | TransactionLoop | undefined = options.tx && new TransactionLoop();
   try {
     do {
-      const page = await store.advising(queries.list(query, { ...options, after, offset, limit: SCAN_LIMIT_DEFAULT }));
+      const asked = { ...options, after, offset, limit: SCAN_LIMIT_DEFAULT };
+      const page: Page = await store.read(asked, (view) => queries.list(view, query, asked));
       after = page.next;
       offset = 0;
       if (after !== undefined) loop ??= new Loop(store.internals, page.range, options.reverse);
