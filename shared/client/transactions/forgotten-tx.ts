@@ -1,5 +1,6 @@
 // Notices a write inside a transaction's function that lacks its `tx`. Such a write commits by
-// itself, in every run. Programs also do that on purpose, so it only causes a warning.
+// itself, in every run. Programs also do that on purpose, so it only causes a warning. A read
+// without `tx` is often intended, and causes one only if the transaction then writes what it has read.
 //
 // An AsyncLocalStorage tells the function's calls from concurrent ones. Before Node.js 24, an
 // enabled one triples the cost of each `await` in the process. There, only the first transactions
@@ -9,10 +10,19 @@ import { warnOfCollection, warnWithCode } from "../warnings.ts";
 
 const CHEAP_FROM_NODE = 24;
 const COSTLY_TRANSACTIONS_MAX = 100;
+/** The keys and collections that one run remembers. */
+const READS_MAX = 10_000;
 
 /** One run of a function. Timers and sockets may keep it for ever, so its end empties it. */
 interface Run {
-  active: { readonly tracker: WriteTracker; readonly outer: Run | undefined } | undefined;
+  active: ActiveRun | undefined;
+}
+
+interface ActiveRun {
+  readonly tracker: WriteTracker;
+  readonly outer: Run | undefined;
+  /** What it has read without `tx`: whole keys, and the whole prefixes of collections. */
+  reads?: Set<string>;
 }
 
 const storage = new AsyncLocalStorage<Run | undefined>();
@@ -25,9 +35,12 @@ let transactions = 0;
 export class WriteTracker {
   /** Shared by a client and its prefixes. */
   readonly connection: object;
+  /** Of the client that runs the transaction. */
+  readonly prefix: string;
   readonly #isEnabled = admitTransaction();
 
-  constructor(connection: object) {
+  constructor(connection: object, prefix = "") {
+    this.prefix = prefix;
     this.connection = connection;
   }
 
@@ -96,4 +109,32 @@ export function noticeWrite(connection: object, write: keyof typeof WRITES, coll
     if (collection === undefined) warnWithCode("HOLDFAST_WRITE_WITHOUT_TX", text);
     else warnOfCollection(collection, "HOLDFAST_WRITE_WITHOUT_TX", text);
   }
+}
+
+/**
+ * Call it for each read that the application asks for without a `tx`.
+ * @param subject A key, or the root of a collection, after the client's prefix.
+ */
+export function noticeRead(connection: object, prefix: string, subject: string): void {
+  for (let run = currentRun()?.active; run; run = run.outer?.active) {
+    if (run.tracker.connection !== connection) continue;
+    run.reads ??= new Set();
+    if (run.reads.size < READS_MAX) run.reads.add(prefix + subject);
+  }
+}
+
+/** Call it for each write with a `tx`. @param subject As in `noticeRead`. */
+export function noticeChange(tx: object, subject: string, collection?: string): void {
+  const run = runs.get(tx)?.active;
+  if (!run?.reads?.has(run.tracker.prefix + subject)) return;
+  const code = "HOLDFAST_READ_WITHOUT_TX";
+  const effect = "That read misses the transaction's own writes, and the commit does not validate it";
+  if (collection === undefined)
+    warnWithCode(code, `a transaction writes a key that it has read with kv.get. ${effect}: use tx.get`);
+  else
+    warnOfCollection(
+      collection,
+      code,
+      `a transaction writes after a get, find, list or count without its tx. ${effect}: pass { tx }`,
+    );
 }

@@ -68,7 +68,8 @@ export class Database implements Statements {
     const run = (): Promise<{ readonly result: Result; readonly unit: UnitOfWork }> =>
       this.#kv.transaction(async (tx) => {
         const unit = new UnitOfWork((model) => this.#table(model), tx);
-        const result = await work(unit);
+        // Better Auth's hooks have no tx to pass, and the adapter lists without it on purpose.
+        const result = await untracked(() => work(unit));
         for (const { model, change, rows } of unit.overflow) await untracked(() => this.change(model, change, rows));
         return { result, unit };
       });

@@ -1,4 +1,4 @@
-// Writes inside a transaction's function that lack its `tx`.
+// Reads and writes inside a transaction's function that lack its `tx`.
 import { AsyncLocalStorage } from "node:async_hooks";
 import { Queue } from "bullmq";
 import { beforeEach, expect, test, vi } from "vitest";
@@ -9,7 +9,7 @@ import { advanceClockOf } from "../../../../shared/client/test-clock.ts";
 import { warned } from "../../../../shared/client/warnings.ts";
 import { opened, useDataDirectories } from "../../../coordinator/embedded/folders.ts";
 import { until } from "../../../support/polling.ts";
-import { declared, kv, prepared, useStore } from "../collections/users.ts";
+import { declared, kv, prepared, UNIQUE, type Users, useStore } from "../collections/users.ts";
 
 const HOUR_MS = 3_600_000;
 let warnings: string[];
@@ -56,6 +56,57 @@ test.for<[string, (kv: KvClient) => Promise<unknown>]>([
   expect(warnings).toHaveLength(1);
   expect(warnings[0]).toMatch(new RegExp(`^HOLDFAST_WRITE_WITHOUT_TX .*${pattern}`));
   expect(warnings[0]).not.toContain("secret");
+});
+
+test.for<[string, (users: Users) => Promise<unknown>]>([
+  ["get", (users) => users.get("secret")],
+  ["getMany", (users) => users.getMany(["secret"])],
+  ["find", (users) => users.find("email", { email: "secret" })],
+  ["list", (users) => users.list("rank", { rank: 3 })],
+  ["iterate", (users) => users.iterate("rank", { rank: 3 }).next()],
+  ["count", (users) => users.count("rank", { rank: 3 })],
+])("a collection's %s warns once if the transaction then writes that collection", async ([, read]) => {
+  const [users, elsewhere] = [await prepared(UNIQUE), await prepared(UNIQUE, kv.prefix("other:"))];
+  const write = (tx: Transaction) => declared(UNIQUE).put({ id: "secret", email: "secret" }, { tx });
+  await kv.transaction((tx) => read(users).then(() => tx.put("report", "1")));
+  await kv.transaction((tx) => read(elsewhere).then(() => write(tx)));
+  await kv.transaction((tx) => write(tx).then(() => read(users)));
+  await Promise.all([kv.transaction((tx) => tx.get("slow").then(() => write(tx))), read(users)]);
+  expect(warnings).toEqual([]);
+  await users.delete("secret");
+  await kv.transaction((tx) => read(users).then(() => write(tx)));
+  expect(warnings).toEqual([expect.stringMatching(/^HOLDFAST_READ_WITHOUT_TX .*"users".*pass \{ tx \}$/)]);
+  expect(warnings[0]).not.toContain("secret");
+});
+
+test.for<[string, (tx: Transaction, key: string) => void]>([
+  ["put", (tx, key) => tx.put(key, "1")],
+  ["delete", (tx, key) => tx.delete(key)],
+  ["increment", (tx, key) => tx.increment(key)],
+])("kv.get warns if a %s of the transaction then has that key", async ([, write]) => {
+  await kv.transaction((tx) => kv.get("other").then(() => write(tx, "a:secret")));
+  await kv.transaction((tx) => tx.get("a:secret").then(() => write(tx, "a:secret")));
+  expect(warnings).toEqual([]);
+  await kv.transaction((tx) =>
+    kv
+      .prefix("a:")
+      .get("secret")
+      .then(() => write(tx, "a:secret")),
+  );
+  expect(warnings).toEqual([expect.stringMatching(/^HOLDFAST_READ_WITHOUT_TX .*use tx.get$/)]);
+  expect(warnings[0]).not.toContain("secret");
+});
+
+test("a compare-and-set, and the probes of a query with tx, do not warn", async () => {
+  const users = await prepared(UNIQUE);
+  await users.insert({ id: "ann", email: "ann" });
+  await kv.put("a", "1");
+  await kv.transaction(async (tx) => {
+    tx.put("a", "2", { ifVersion: (await kv.get("a"))?.version });
+    await users.list("rank", { rank: 3 }, { from: "A", tx });
+    await users.delete("ann", { tx });
+  });
+  expect(warnings).toEqual([]);
 });
 
 test("writes with tx, reads, other clients and the library's own writes do not warn", async () => {
