@@ -124,19 +124,6 @@ export const EVERYDAY_CALLS: Readonly<Record<string, (kv: KvClient, client: numb
         tx.put("other", `${number}`);
       }),
   }),
-  "transaction that takes the next number of a range": (kv) => ({
-    call: () =>
-      kv.transaction(async (tx) => {
-        const { value: last = "numbers~1000000" } = await tx
-          .scan({ prefix: "numbers~", reverse: true, limit: 1 })
-          .next();
-        const next = `numbers~${Number(last.slice("numbers~".length)) + 1}`;
-        tx.put(next, "taken");
-        return next;
-      }),
-    applied: async () => (await kv.count({ prefix: "numbers~" })).count,
-    isDistinct: true,
-  }),
   "add to a stream": async (kv, client) => {
     const stream = kv.stream("log");
     const add = async (): Promise<number> => (await stream.add({})).id;
@@ -178,4 +165,21 @@ export const EVERYDAY_CALLS: Readonly<Record<string, (kv: KvClient, client: numb
       promisify((done: (error: unknown) => void) => store.set(`${client}`, SESSION, done)),
     );
   },
+};
+
+/** Not for callers without a pause, which can starve each other, nor for a leader of 0.8.0. */
+export const RANGE_CALLS: typeof EVERYDAY_CALLS = {
+  "transaction that takes the next number of a range": (kv) => ({
+    call: () =>
+      kv.transaction(async (tx) => {
+        const { value: last = "numbers~1000000" } = await tx
+          .scan({ prefix: "numbers~", reverse: true, limit: 1 })
+          .next();
+        const next = `numbers~${Number(last.slice("numbers~".length)) + 1}`;
+        tx.put(next, "taken");
+        return next;
+      }),
+    applied: async () => (await kv.count({ prefix: "numbers~" })).count,
+    isDistinct: true,
+  }),
 };
