@@ -3,7 +3,9 @@ import { anyOf } from "holdfast";
 import { type Article, type Comment, type Db, pairId, type User } from "./collections.ts";
 
 /** The limit of `anyOf`. */
-export const FOLLOWS_MAX = 1_000;
+const FOLLOWS_MAX = 1_000;
+/** So many comments and as many favorites fit into one commit, with their index entries. */
+const CHILDREN_MAX = 50;
 
 type Paging = { offset: number; limit: number };
 type Search = { tag: string | undefined; author: User | undefined; fan: User | undefined };
@@ -11,7 +13,7 @@ export type Page = [page: { items: Article[] }, total: number];
 
 export async function feed({ articles, follows }: Db, user: User, paging: Paging): Promise<Page> {
   const followed = await toArray(follows.iterate("byUser", { user: user.id }));
-  const where = { author: anyOf(followed.slice(0, FOLLOWS_MAX).map(({ author }) => author)) };
+  const where = { author: anyOf(followed.map(({ author }) => author)) };
   const newest = { ...paging, reverse: true };
   return Promise.all([articles.list("byAuthor", where, newest), articles.count("byAuthor", where)]);
 }
@@ -56,11 +58,27 @@ export async function addFavorite(db: Db, user: User, article: Article): Promise
   });
 }
 
-/** The article goes first, so it gets no new children. A crash can only leave invisible ones. */
-export async function deleteArticle({ articles, comments, favorites }: Db, article: string): Promise<void> {
-  await articles.delete(article);
-  for await (const { id } of comments.iterate("on", { article })) await comments.delete(id);
-  for await (const { id } of favorites.iterate("on", { article })) await favorites.delete(id);
+/** Returns false if the user follows too many. The transaction validates the count. */
+export function follow({ kv, follows }: Db, user: User, author: User): Promise<boolean> {
+  return kv.transaction(async (tx) => {
+    if ((await follows.count("byUser", { user: user.id }, { tx })) >= FOLLOWS_MAX) return false;
+    await follows.put({ id: pairId(user, author), user: user.id, author: author.id }, { tx });
+    return true;
+  });
+}
+
+/** The article is deleted together with its last children, so not even a crash leaves an orphan. */
+export async function deleteArticle(db: Db, article: string): Promise<void> {
+  const hasMore = await db.kv.transaction(async (tx) => {
+    const comments = await db.comments.list("on", { article }, { limit: CHILDREN_MAX, tx });
+    const favorites = await db.favorites.list("on", { article }, { limit: CHILDREN_MAX, tx });
+    for (const { id } of comments.items) await db.comments.delete(id, { tx });
+    for (const { id } of favorites.items) await db.favorites.delete(id, { tx });
+    if (comments.next || favorites.next) return true;
+    await db.articles.delete(article, { tx });
+    return false;
+  });
+  if (hasMore) await deleteArticle(db, article);
 }
 
 /** `Array.fromAsync`, which Node.js 20 lacks. */

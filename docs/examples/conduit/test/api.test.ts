@@ -77,6 +77,17 @@ await test("lists have the newest article first, and their total", async () => {
   assert.equal(await titles(eve, "/feed?offset=1"), "BA of 3");
 });
 
+await test("concurrent follows stop at their limit", async () => {
+  const ann = await signUp("ann");
+  const names = ["bob", "cem", "eve"];
+  await Promise.all(names.map(signUp));
+  const { users, follows } = await prepareDb(kv);
+  const user = (await users.find("username", { username: "ann" }))?.id ?? "";
+  await follows.insertMany(Array.from({ length: 999 }, (_, number) => ({ user, author: `${number}` })));
+  await Promise.all(names.map((name) => ann("POST", `/profiles/${name}/follow`)));
+  assert.equal(await follows.count("byUser", { user }), 1_000);
+});
+
 await test("only its author deletes an article, and no comment or favorite outlives it", async () => {
   const [ann, bob] = [await signUp("ann"), await signUp("bob")];
   const path = await publish(ann, "A");
@@ -85,6 +96,7 @@ await test("only its author deletes an article, and no comment or favorite outli
   assert.equal((await bob("POST", `${path}/favorite`)).article.favoritesCount, 1);
   assert.equal((await guest("DELETE", path)).status, 401);
   assert.equal((await bob("DELETE", path)).status, 403);
+  for (let count = 0; count < 300; count++) await comment(); // more than one commit can delete
   await Promise.all([comment(), ann("DELETE", path), comment()]);
   const { articles, comments, favorites } = await prepareDb(kv);
   assert.deepEqual([await articles.count(), await comments.count(), await favorites.count()], [0, 0, 0]);

@@ -4,7 +4,7 @@ import { z } from "zod";
 import { pairId, type User } from "../collections.ts";
 import { hashOf, matches, tokenFor } from "../credentials.ts";
 import { bodyOf, type Call, type Env, Line, refuse, signedIn, Text } from "../http.ts";
-import { FOLLOWS_MAX } from "../queries.ts";
+import { follow } from "../queries.ts";
 import { profileView } from "../views.ts";
 
 const Login = z.object({ email: Line, password: Text });
@@ -50,10 +50,8 @@ userRoutes.get("/profiles/:name", async (c) => {
 });
 
 userRoutes.post("/profiles/:name/follow", async (c) => {
-  const { follows } = c.var.db;
   const [user, author] = [signedIn(c), await userNamed(c, c.req.param("name"))];
-  if ((await follows.count("byUser", { user: user.id })) >= FOLLOWS_MAX) refuse(422, "follows", "are at their limit");
-  await follows.put({ id: pairId(user, author), user: user.id, author: author.id });
+  if (!(await follow(c.var.db, user, author))) refuse(422, "follows", "are at their limit");
   return c.json({ profile: await profileView(c, author) });
 });
 
