@@ -124,6 +124,12 @@ const RANGES: Calls = {
     return [items, typeof after, await issues.list("rank", WEB, { after }), ofAnotherIndex];
   },
   "list of a range": (issues) => issues.list("rank", WEB, { from: 1, to: 3, reverse: true, limit: 500 }),
+  "queries with tx": (issues, kv) =>
+    kv.transaction(async (tx) => [
+      await issues.list("rank", WEB, { tx }),
+      await all(issues.iterate("rank", WEB, { tx })),
+      await issues.count("rank", WEB, { tx }),
+    ]),
   "list of anyOf": (issues, _kv, library) => issues.list("rank", { project: library["."].anyOf(["web", "app"]) }),
   "list with a filter and an offset": (issues) =>
     issues.list("rank", WEB, { filter: ({ rank }) => rank !== 2, offset: 1 }),

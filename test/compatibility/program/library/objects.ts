@@ -79,6 +79,19 @@ async function useTransactions(kv: KvClient): Promise<void> {
       return tx.get(key);
     }),
   );
+  await ask("tx.scan", async (key) => {
+    await kv.putMany(["a", "b", "c"].map((name) => [`${key}~${name}`, name]));
+    const options = {
+      prefix: `${key}~`,
+      from: "a",
+      to: "c",
+      reverse: true,
+      limit: 5,
+      pageKeys: 1,
+      values: true,
+    } as const;
+    return await kv.transaction((tx) => track(tx).scan(options).next());
+  });
   await ask("transaction with a conflict", async (key) => {
     let runs = 0;
     await kv.transaction(async (tx) => {

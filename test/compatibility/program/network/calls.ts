@@ -83,6 +83,8 @@ const CLIENT: Table = {
     count: (kv) => kv.count({ prefix: "a" }),
     deletePrefix: (kv) => kv.deletePrefix("a"),
     transaction: (kv) => kv.transaction(async (tx) => tx.putJson("b", await track(tx).get("a"))),
+    "transaction with a range": (kv) =>
+      kv.transaction(async (tx) => tx.putJson("b", await all(track(tx).scan({ prefix: "range~" })))),
     lock: (kv) => kv.lock("b", LASTING),
     "lock with waitMs": (kv) => kv.lock("b", { ...LASTING, waitMs: TTL_MS }),
     watch: (kv) => kv.watch().ready,
