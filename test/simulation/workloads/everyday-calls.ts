@@ -172,9 +172,8 @@ export const RANGE_CALLS: typeof EVERYDAY_CALLS = {
   "transaction that takes the next number of a range": (kv) => ({
     call: () =>
       kv.transaction(async (tx) => {
-        const { value: last = "numbers~1000000" } = await tx
-          .scan({ prefix: "numbers~", reverse: true, limit: 1 })
-          .next();
+        let last = "numbers~1000000";
+        for await (const key of tx.scan({ prefix: "numbers~", reverse: true, limit: 1 })) last = key;
         const next = `numbers~${Number(last.slice("numbers~".length)) + 1}`;
         tx.put(next, "taken");
         return next;

@@ -31,6 +31,7 @@ export async function kindOfGroup(
   options: RangeOptions,
   casing: Kind["casing"],
 ): Promise<Kind | "empty" | "mixed"> {
+  // R8: an empty group gets an empty range, which would validate nothing.
   for (const view of group.view.probes) {
     const kind = await kindOfEnds(store, { ...group, view }, options, casing);
     if (kind !== "empty") return kind;

@@ -74,12 +74,12 @@ describe("a query in a transaction", () => {
       const read = async (tx?: Transaction) => {
         const options = { ...range, ...loop, tx };
         const first = await bookings.list("byRoom", { room }, { ...options, offset, limit });
-        return await Promise.all([
-          first,
+        const others = await Promise.all([
           bookings.list("byRoom", { room }, { ...options, after: first.next, limit }),
           toArray(bookings.iterate("byRoom", { room }, { ...options, offset })),
           bookings.count("byRoom", { room }, { ...range, tx }),
         ]);
+        return [first, ...others];
       };
       await kv.transaction((tx) => write(stored, tx));
       expect(await kv.transaction((tx) => write(own, tx).then(() => read(tx)))).toEqual(await read());
