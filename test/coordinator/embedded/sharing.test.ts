@@ -29,7 +29,7 @@ test("after a takeover on a full disk, gets and watches resume once there is spa
   await expect(guest.get("a")).rejects.toMatchObject({ code: "DISK_FULL", message: expect.stringContaining(data) });
   isFull = false;
   expect(await soon(() => textOf(guest, "a"))).toBe("1");
-  await guest.put("a", "2");
+  await soon(() => guest.put("a", "2")); // unlike a get, it needs the next search for the leader
   await soon(() => expect(live.get("a")?.text()).toBe("2"));
 });
 
