@@ -1,6 +1,7 @@
 // Scripted scenarios for ranges in transactions (R).
 import type { KvClient, StandardSchema } from "../../../shared/client/client.ts";
 import { randomId } from "../../../shared/client/streams/format.ts";
+import { ATOMIC_BATCH_KEYS } from "../../../shared/limits.ts";
 import { journalNames } from "../../../shared/model/journal.ts";
 import { chunkOf, headKey, lockKey } from "../../../shared/model/stream.ts";
 import { rangeVersion } from "../../../shared/protocol/range-check.ts";
@@ -26,6 +27,8 @@ import {
 
 const CONFLICT = "CONDITION_FAILED";
 const REFUSED = { withRule: CONFLICT, withoutRule: "ok" };
+/** Too many for the fast path of an embedded store. */
+const MANY_KEYS = ATOMIC_BATCH_KEYS + 1;
 const ALONE = { alone: true, members: 1 };
 
 /** The check that a partition has exactly these keys. */
@@ -65,11 +68,15 @@ function withRooms(run: (cluster: ScriptedCluster, room: string, other: string) 
 }
 
 /** Ann and Bob each book a room if one is empty: the same, or else the one that the other books. */
-function race(isCrossed: boolean): Script {
+function race(isCrossed: boolean, keys = 1): Script {
   return {
     run: withRooms((cluster, room, other) => {
       const second = isCrossed ? other : room;
-      const commits = [commit([has(room)], `${second}ann`), commit([has(second)], `${room}bob`)];
+      const booking = (key: string): string[] => Array.from({ length: keys }, (_, index) => key + index);
+      const commits = [
+        commit([has(room)], ...booking(`${second}ann`)),
+        commit([has(second)], ...booking(`${room}bob`)),
+      ];
       const listBoth = cluster.hold(step("list"));
       const answers = commits.map((message) => cluster.send(message));
       cluster.world.runFor(20);
@@ -107,6 +114,20 @@ const SWAPPED: Script = {
     return resultOf(cluster.ask(commit([has(room, `${room}ann`)], KEY)));
   }),
   ...REFUSED,
+};
+
+/** The scan of the next run deletes the key. */
+const EXPIRED: Script = {
+  run: withRooms((cluster, room) => {
+    cluster.drop(expirySweep);
+    cluster.must({ ...put(`${room}ann`), ttlMs: 100 });
+    cluster.world.runFor(200);
+    const first = cluster.ask(commit([has(room, `${room}ann`)], KEY));
+    const keys = cluster.must({ op: "scan", prefix: room })["keys"] as string[];
+    return [first, cluster.ask(commit([has(room, ...keys)], KEY))].map(resultOf);
+  }),
+  withRule: [CONFLICT, "ok"],
+  withoutRule: ["ok", "ok"],
 };
 
 /** Two transactions of the library book a room if it is empty, and add a message. */
@@ -266,19 +287,7 @@ export const RANGE_SCRIPTS: Scripts = {
     withoutRule: CONFLICT,
   },
 
-  // The scan of the next run deletes the key.
-  "R5-expired": {
-    run: withRooms((cluster, room) => {
-      cluster.drop(expirySweep);
-      cluster.must({ ...put(`${room}ann`), ttlMs: 100 });
-      cluster.world.runFor(200);
-      const first = cluster.ask(commit([has(room, `${room}ann`)], KEY));
-      const keys = cluster.must({ op: "scan", prefix: room })["keys"] as string[];
-      return [first, cluster.ask(commit([has(room, ...keys)], KEY))].map(resultOf);
-    }),
-    withRule: [CONFLICT, "ok"],
-    withoutRule: ["ok", "ok"],
-  },
+  "R5-expired": EXPIRED,
 
   // Ann's intent reaches all nodes, her record only the first, and its removal none.
   R6: {
@@ -297,7 +306,37 @@ export const RANGE_SCRIPTS: Scripts = {
     withoutRule: ["1", "1"],
   },
 
-  R7: { ...race(false), ...ALONE },
+  R7: { ...race(false, MANY_KEYS), ...ALONE },
+
+  "R7-busy": {
+    ...ALONE,
+    run: withRooms((cluster, room) => {
+      cluster.node(A).stallDisk(100);
+      cluster.send(put(`${room}ann`));
+      return resultOf(cluster.ask(commit([has(room)], KEY)));
+    }),
+    ...REFUSED,
+  },
+
+  // A large commit has journals. That of the room is stored, and the other one is under way.
+  "R7-journal": {
+    ...ALONE,
+    run: withRooms((cluster, room, other) => {
+      const large = { ...put(KEY), value: "x".repeat(70_000) };
+      const isJournal = writes({ key: journalOf(cluster, KEY) });
+      const answer = cluster.send({ op: "atomic", checks: [has(other)], changes: [put(`${room}ann`), large] });
+      cluster.runUntilSent(isJournal);
+      const release = cluster.hold(isJournal);
+      cluster.world.runFor(50);
+      const rival = cluster.ask(commit([has(room)], `${other}bob`));
+      release();
+      return [answer(), rival].map(resultOf);
+    }),
+    withRule: ["ok", CONFLICT],
+    withoutRule: ["ok", "ok"],
+  },
+
+  "R7-expired": { ...EXPIRED, ...ALONE },
   "R7-at-once": { ...SWAPPED, ...ALONE },
   "R8-empty": collectionRace("attic", { from: 9, to: 11 }),
   "R8-spelling": collectionRace("ATTIC", {}),
