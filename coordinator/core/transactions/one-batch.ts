@@ -60,7 +60,7 @@ export function writeOneBatch(epoch: Epoch, writes: readonly WriteOp[], stored: 
     readCache.writeIssued(write);
     epoch.replicas.countCall(slot.members, "writes");
   }
-  ownLog.whenDurable(position, () => {
+  ownLog.whenDurable(position, writes, () => {
     for (const write of writes) {
       readCache.writeStored(write);
       epoch.noteStored(write.version);

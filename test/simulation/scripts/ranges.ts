@@ -116,6 +116,20 @@ const SWAPPED: Script = {
   ...REFUSED,
 };
 
+/** In an embedded store, a put into the range waits for the disk. */
+function besideSlowPut(fields: Message): Script {
+  return {
+    ...ALONE,
+    run: withRooms((cluster, room) => {
+      cluster.node(A).stallDisk(100);
+      cluster.send({ ...put(`${room}ann`), ...fields });
+      cluster.world.runFor(20);
+      return resultOf(cluster.ask(commit([has(room)], KEY)));
+    }),
+    ...REFUSED,
+  };
+}
+
 /** The scan of the next run deletes the key. */
 const EXPIRED: Script = {
   run: withRooms((cluster, room) => {
@@ -308,15 +322,8 @@ export const RANGE_SCRIPTS: Scripts = {
 
   R7: { ...race(false, MANY_KEYS), ...ALONE },
 
-  "R7-busy": {
-    ...ALONE,
-    run: withRooms((cluster, room) => {
-      cluster.node(A).stallDisk(100);
-      cluster.send(put(`${room}ann`));
-      return resultOf(cluster.ask(commit([has(room)], KEY)));
-    }),
-    ...REFUSED,
-  },
+  "R7-busy": besideSlowPut({}),
+  "R7-line": besideSlowPut({ report: true }),
 
   // A large commit has journals. That of the room is stored, and the other one is under way.
   "R7-journal": {
