@@ -6,7 +6,7 @@
 // arrives here for the first time. This leader has then applied neither that operation, nor one
 // that its client has sent behind it (C3). No outcome has to be remembered for that, and an entry
 // that is missing can only make an outcome unknown.
-import { DEADLINE_MS_MAX } from "../../../shared/limits.ts";
+import { DEADLINE_MS_DEFAULT, DEADLINE_MS_MAX, TAKEOVER_GRACE_MS } from "../../../shared/limits.ts";
 import type { Version } from "../../../shared/model/record.ts";
 
 /** Keys, and also operations. */
@@ -22,13 +22,20 @@ export class Takeover {
   readonly #epoch: number;
   /** By then, every operation that was sent to a predecessor has reached its deadline. */
   readonly #endsAt: number;
+  readonly #beganAt: number;
   readonly #origins = new Map<string, Version>();
   /** How often each of those operations has arrived. None is evicted, as it would look new. */
   readonly #arrivals = new Map<string, number>();
 
   constructor(epoch: number, now: number) {
     this.#epoch = epoch;
+    this.#beganAt = now;
     this.#endsAt = now + DEADLINE_MS_MAX;
+  }
+
+  /** Whether calls with the default timeout may still be retried from a predecessor (C22). */
+  expectsRetries(now: number): boolean {
+    return this.#epoch > 1 && now - this.#beganAt < DEADLINE_MS_DEFAULT + TAKEOVER_GRACE_MS;
   }
 
   /** Call it for every write, before any refusal that a later write could escape. */

@@ -48,7 +48,8 @@ export function* firstCommit(
 
 /**
  * C21: an unordered commit that only overwrites keys first reads those that a retry would trace.
- * Otherwise it would leave no receipt. A damaged key is overwritten without one.
+ * Otherwise it would leave no receipt. A key that is being shared is in the cache, except under a
+ * new leader, so only that asks the replicas. A damaged key is overwritten without one.
  * @returns why the commit cannot continue
  */
 export function* readForReceipts(
@@ -62,6 +63,7 @@ export function* readForReceipts(
   const uncached = keysToTrace(atomic)
     .map((key) => locks.get(key) as LockedKey)
     .filter((locked) => locked.readKnown() === undefined);
+  if (!epoch.takeover.expectsRetries(epoch.timers.now)) return undefined;
   const results = yield* wait(all(uncached.map((locked) => run(locked.quorumRead(waits, false)))));
   return results.filter((result) => result instanceof KvError).find(({ code }) => code !== "DAMAGED");
 }

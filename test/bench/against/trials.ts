@@ -94,7 +94,9 @@ const ALL: readonly Trial[] = [
     turn: async ({ store, loads }, ms) => [[WORKERS, await finishTogether(loads, store, ms)]],
   },
   ...[...MAIN.filter((asked) => !SMALL.includes(asked)), ...OURS, ...LARGE].map((asked) => keys(asked)),
-  ...TRANSACTIONS.map((work) => keys(workload(`transaction: ${work}, 64 in flight`, work, 64))),
+  ...[1, 64].flatMap((inFlight) =>
+    TRANSACTIONS.map((work) => keys(workload(`transactions, ${inFlight} at once: ${work}`, work, inFlight))),
+  ),
 ];
 
 export function trialsFor({ only, quick }: Pick<Flags, "only" | "quick">): readonly Trial[] {

@@ -11,6 +11,24 @@ function overwrite(client: string): Message {
   return { op: "atomic", changes: [{ op: "put", key: KEY, value: client }], operation: `${client}!1` };
 }
 
+/** Ann's commit is applied, and Bob's is lost. Cem's reaches the next leader before their retries. */
+const OVERWRITTEN: Script = {
+  readCache: true,
+  run(cluster) {
+    const retry = { firstEpoch: 1, firstAfter: cluster.must(overwrite("dora"))["version"] };
+    cluster.must(overwrite("ann"));
+    cluster.world.runFor(3_000); // the journal is emptied, so the next leader has no need to read the key
+    cluster.failOver();
+    cluster.must(overwrite("cem"));
+    return ["ann", "bob"].flatMap((client) => [
+      resultOf(cluster.ask({ ...overwrite(client), ...retry })),
+      cluster.get(),
+    ]);
+  },
+  withRule: ["ok", "cem", "ok", "bob"],
+  withoutRule: ["TIMEOUT", "cem", "TIMEOUT", "cem"],
+};
+
 /** Ann's request is applied, Bob's is lost, and Cem's follows. Then both retry at the next leader. */
 function retriesOf(request: Message, restartsNodes = false): Script["run"] {
   return (cluster) => {
@@ -50,23 +68,14 @@ export const RECEIPT_SCRIPTS: Scripts = {
     withoutRule: ["ok", "ok", "4"],
   },
 
-  "C21-blind": {
-    run(cluster) {
-      const retry = retryFields(cluster);
-      for (const client of ["ann", "cem"]) cluster.must(overwrite(client));
-      cluster.failOver();
-      return ["ann", "bob"].flatMap((client) => [
-        resultOf(cluster.ask({ ...overwrite(client), ...retry })),
-        cluster.get(),
-      ]);
-    },
-    withRule: ["ok", "cem", "ok", "bob"],
-    withoutRule: ["TIMEOUT", "cem", "TIMEOUT", "cem"],
-  },
+  "C21-blind": OVERWRITTEN,
+  "C21-cold": OVERWRITTEN,
 
   "C21-damaged": {
     run(cluster) {
       cluster.put("old", { consistency: "all" });
+      cluster.failOver();
+      cluster.world.runFor(1_000);
       for (const node of [A, B, C]) damageValue(cluster, node);
       return [resultOf(cluster.ask(overwrite("ann"))), cluster.get()];
     },

@@ -116,14 +116,17 @@ export const EVERYDAY_CALLS: Readonly<Record<string, (kv: KvClient, client: numb
       }),
     applied: () => counted(kv),
   }),
-  "transaction that only puts shared keys": (kv) => ({
-    call: (number) =>
+  "transaction that only puts shared keys": async (kv, client) => {
+    const call = (number: number): Promise<void> =>
       kv.transaction(async (tx) => {
         await tx.get("key");
         tx.put("latest", `${number}`);
         tx.put("other", `${number}`);
-      }),
-  }),
+      });
+    // docs/guarantees.md excepts the first such write, when the leader has not cached the keys.
+    if (client === 0) await call(0).then(() => sleep(1_000));
+    return { call };
+  },
   "add to a stream": async (kv, client) => {
     const stream = kv.stream("log");
     const add = async (): Promise<number> => (await stream.add({})).id;
