@@ -237,6 +237,7 @@ class TenantRecords {
   }
 
   #pages(scan: ScanPageOptions): AsyncGenerator<ScanPageWithEntries, void, undefined> {
+    this.#store.noticeRead();
     return pagesOf(this.#store, { ...scan, prefix: recordPrefix(this.#scope) });
   }
 

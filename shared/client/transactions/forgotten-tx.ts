@@ -135,6 +135,6 @@ export function noticeChange(tx: object, subject: string, collection?: string): 
     warnOfCollection(
       collection,
       code,
-      `a transaction writes after a get, find, list or count without its tx. ${effect}: pass { tx }`,
+      `a transaction writes after a read without its tx. ${effect}: read by id or by an index, and pass { tx }`,
     );
 }

@@ -65,6 +65,8 @@ test.for<[string, (users: Users) => Promise<unknown>]>([
   ["list", (users) => users.list("rank", { rank: 3 })],
   ["iterate", (users) => users.iterate("rank", { rank: 3 }).next()],
   ["count", (users) => users.count("rank", { rank: 3 })],
+  ["count without an index", (users) => users.count()],
+  ["all", (users) => users.all().next()],
 ])("a collection's %s warns once if the transaction then writes that collection", async ([, read]) => {
   const [users, elsewhere] = [await prepared(UNIQUE), await prepared(UNIQUE, kv.prefix("other:"))];
   const write = (tx: Transaction) => declared(UNIQUE).put({ id: "secret", email: "secret" }, { tx });
