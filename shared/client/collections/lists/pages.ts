@@ -16,6 +16,8 @@ import { cursorAt } from "./ranges.ts";
 
 /** A search doubles its reads until their records have this much JSON. */
 const SEARCHED_CHARS_MAX = 1024 * 1024;
+/** Each record that a transaction reads ahead counts towards its limit, and can cause a conflict. */
+const SEARCHED_IN_TRANSACTION_MAX = 50;
 
 export type PageOptions = ListOptions<unknown, Fields>;
 
@@ -50,7 +52,8 @@ export async function list(
     const isLate = Boolean(filter) && !options.tx && hasExpired(deadline);
     if (next !== undefined && (!filter || isLate)) return { items: [...items.values()], next };
     if (isLate) throw tooFewMatches(deadline.totalMs);
-    page = await read({ ...options, offset: 0, after: page.next, limit: limitAfter(page) });
+    const further = Math.min(limitAfter(page), options.tx ? SEARCHED_IN_TRANSACTION_MAX : Infinity);
+    page = await read({ ...options, offset: 0, after: page.next, limit: further });
   }
 }
 
