@@ -114,6 +114,16 @@ describe.skipIf(!HAS_PACKAGES)("unusual schemas", () => {
     await expect(users.count("sorted", {}, { from: "5/17/2026" })).rejects.toThrow("sorts dates");
   });
 
+  test.each<[Library, string]>([
+    ["zod", "it.object({ id: it.string(), it: it.string().transform(slug) }).readonly()"],
+    ["valibot", "it.pipe(it.object({ id: it.string(), it: it.pipe(it.string(), it.transform(slug)) }), it.readonly())"],
+  ])("in %s, a read-only object reveals its fields", async (library, source) => {
+    const schema = compiled(library, `const slug = (text) => text.replace(" ", "-"); return ${source}`);
+    const users = await prepared({ ...INDEXES, schema });
+    await users.insert({ it: "my post" });
+    expect(await users.count("many", { it: "my post" })).toBe(1);
+  });
+
   test("a toJSON cannot omit a declared field that takes any value", async () => {
     const schema = compiled("zod", "return it.looseObject({ id: it.string(), it: it.any().optional() })");
     const users = await prepared({ schema });

@@ -10,11 +10,16 @@ type FieldSchemas = ReadonlyMap<string, StandardSchema>;
 
 interface OfZod {
   readonly shape?: ByName;
-  readonly def?: { readonly checks?: readonly { readonly type?: string }[] };
+  readonly def?: {
+    readonly type?: string;
+    readonly innerType?: OfZod;
+    readonly checks?: readonly { readonly type?: string }[];
+  };
 }
 
 interface OfValibot {
   readonly kind?: string;
+  readonly type?: string;
   readonly entries?: ByName;
   readonly pipe?: readonly OfValibot[];
 }
@@ -43,13 +48,16 @@ function revealedBy(schema: StandardSchema): ByName | undefined {
 
 /** A check of the type `custom` is a `refine`. Any other may be an `overwrite`. */
 function revealedByZod({ shape, def }: OfZod): ByName | undefined {
-  return def?.checks?.some(({ type }) => type !== "custom") ? undefined : shape;
+  if (def?.checks?.some(({ type }) => type !== "custom")) return undefined;
+  return def?.type === "readonly" && def.innerType ? revealedByZod(def.innerType) : shape;
 }
 
 function revealedByValibot({ entries, pipe = [] }: OfValibot): ByName | undefined {
   const [first, ...steps] = pipe;
   if (!first) return entries;
-  return steps.every(({ kind }) => kind === "validation" || kind === "metadata") ? revealedByValibot(first) : undefined;
+  const keepsFields = ({ kind, type }: OfValibot): boolean =>
+    kind === "validation" || kind === "metadata" || type === "readonly" || type === "brand";
+  return steps.every(keepsFields) ? revealedByValibot(first) : undefined;
 }
 
 function revealedByArkType(schema: OfArkType): ByName | undefined {
