@@ -113,6 +113,6 @@ function ambiguityOf({ type }: Kind, side: Side, given: unknown): string | undef
   if (type === "dates" && /T\d\d:[\d:.]+$/.test(text) && storedDateOf(text) !== storedDateOf(`${text}Z`))
     return "takes a time without a zone as UTC, which is not the local time: pass a Date";
   if ((type === "dates" || type === "dated text") && side !== "startsWith" && ONE_DIGIT.test(text))
-    return "takes a month or day of one digit as the first of two digits: add its leading zero";
+    return 'compares dates as text, so "2026-1" begins in October: give each month and day two digits';
   return undefined;
 }

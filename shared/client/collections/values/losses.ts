@@ -57,7 +57,7 @@ export function checkReplacement(declaration: Declaration, write: Write, before?
 
 export function warnOfToJson(collection: string): void {
   const advice = "if it hides a secret, that is lost, so wrap the value after the read";
-  warnOfCollection(collection, "HOLDFAST_TO_JSON", `a toJSON stores another value than was given: ${advice}`);
+  warnOfCollection(collection, "HOLDFAST_TO_JSON", `a toJSON omits a field, or changes its value: ${advice}`);
 }
 
 /** What `Number`, `String`, `Boolean` and `new Date` make of an empty value, or of "false". */

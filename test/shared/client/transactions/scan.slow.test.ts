@@ -182,6 +182,11 @@ describe("its limits and errors", () => {
     await expect(fresh().transaction((tx) => tx.scan(options as object).next())).rejects.toThrow(text);
   });
 
+  test("kv.scan with a tx points to it", async () => {
+    const kv = fresh();
+    await expect(kv.transaction((tx) => kv.scan({ prefix: "p~", tx } as object).next())).rejects.toThrow("tx.scan");
+  });
+
   test("a scan that outlives its function is refused", async () => {
     const scan = await fresh().transaction((tx) => tx.scan({ prefix: "p~" }));
     await expect(scan.next()).rejects.toThrow("the transaction has ended");
