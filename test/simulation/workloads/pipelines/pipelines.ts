@@ -45,7 +45,8 @@ export class Pipelines implements Application {
 
   async #send(kv: KvClient, outcomes: UnknownOutcomes, client: number, key: string, random: Random): Promise<Sent> {
     const { clients, world, countsServed } = this.#context;
-    const drawn = clients.draw(random, key).message as KeyMessage;
+    // The client has its own timeout, or the default one.
+    const { timeoutMs: _timeout, ...drawn } = clients.draw(random, key).message as KeyMessage;
     const message = drawn.op === "put" ? { ...drawn, value: JSON.stringify(drawn.value) } : drawn;
     const recorded = clients.record(client, message);
     const calledAt = world.timers.now;
