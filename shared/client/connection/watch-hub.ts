@@ -80,8 +80,11 @@ export class WatchHub {
     }
   }
 
-  #open({ address }: Session): Promise<Session> {
-    return this.#finder.open(address, { timeoutMs: DIAL_TIMEOUT_MS, waitingMax: Infinity });
+  #open(leader: Session): Promise<Session> {
+    const opening = this.#finder.open(leader.address, { timeoutMs: DIAL_TIMEOUT_MS, waitingMax: Infinity });
+    // A client that only watches has no other way to notice a frozen leader.
+    opening.catch(() => this.#finder.checkLeader(leader, { keep: true }));
+    return opening;
   }
 
   #share(session: Session, leader: Session): void {
