@@ -138,3 +138,23 @@ test("a client leaves a frozen leader that owes it only the answer to a ping", (
     await read;
     expect(await written).toBe("ok");
   }));
+
+test("the first watch of an idle client leaves a frozen leader", () =>
+  simulate(async (kv, cluster) => {
+    freezeLeader(cluster);
+    const begun = Promise.all([kv.live(), kv.watch({ since: "now" }).ready].map(secondsToFail));
+    expect(await Promise.race([begun, sleep(20_000)])).toEqual(["ok", "ok"]);
+  }));
+
+test("a call gets a second attempt at a new leader that is still busy", () =>
+  simulate(async (kv, cluster) => {
+    const deliver = cluster.hold(({ from, to, message }) => {
+      const isIncrement = from === APPLICATION && to === SECOND && JSON.stringify(message).includes("count");
+      if (isIncrement) void sleep(2_500).then(deliver);
+      return isIncrement;
+    });
+    cluster.world.crashCoordinator(FIRST);
+    await kv.put(KEY, "new");
+    await sleep(100);
+    expect(await kv.increment("count")).toMatchObject({ value: 1 });
+  }));

@@ -9,8 +9,10 @@ import { monotonicMs } from "../../process/clock.ts";
 import type { Deadline } from "../deadline.ts";
 import type { Session } from "./session.ts";
 
-/** How long a standby's answer, or a new epoch, counts as the sign of a takeover. */
+/** How long a standby's answer counts as the sign of a takeover. */
 const SIGN_MS = 2_000;
+/** The same for a new epoch. It outlasts the first attempts, which all reach the new leader at once. */
+const NEW_EPOCH_MS = DEADLINE_MS_DEFAULT + 1_000;
 /** A hello that is younger may only be on its way. */
 const IGNORED_MS_MIN = 400;
 
@@ -87,7 +89,7 @@ export class TakeoverSigns {
   get #isUnderWay(): boolean {
     if (this.#hasFailed) return false;
     const nowMs = monotonicMs();
-    if (nowMs - this.#newEpochAtMs < SIGN_MS) return true;
+    if (nowMs - this.#newEpochAtMs < NEW_EPOCH_MS) return true;
     const isSilent = nowMs - this.#unansweredSinceMs >= IGNORED_MS_MIN;
     // A blocked holder keeps the lock of its store, so no process can replace it.
     if (this.#isCandidate) return this.#finder.session === null && !isSilent;
