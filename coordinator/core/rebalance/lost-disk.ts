@@ -28,7 +28,7 @@ export function checkRejoin({ state, peers }: Epoch, node: NodeId): KvError | un
     const cause = `node ${node} has no data, and too few other copies answer to fill it`;
     return new KvError(
       "NO_QUORUM",
-      `${cause}. If its disk is only unmounted, start it with that. Otherwise see status`,
+      `${cause}. If disks are only unmounted, stop all nodes without theirs, and then start each with its own. Otherwise see status`,
     );
   }
   const removal = operatorsRemovalOf(state, node);
