@@ -11,7 +11,7 @@ import type { Session } from "./session.ts";
 
 /** How long a standby's answer counts as the sign of a takeover. */
 const SIGN_MS = 2_000;
-/** The same for a new epoch. It outlasts the first attempts, which all reach the new leader at once. */
+/** The same for a new epoch. It outlasts the first attempts, which reach its leader in a burst. */
 const NEW_EPOCH_MS = DEADLINE_MS_DEFAULT + 1_000;
 /** A hello that is younger may only be on its way. */
 const IGNORED_MS_MIN = 400;

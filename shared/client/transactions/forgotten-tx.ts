@@ -1,6 +1,6 @@
 // Notices a write inside a transaction's function that lacks its `tx`. Such a write commits by
 // itself, in every run. Programs also do that on purpose, so it only causes a warning. A read
-// without `tx` is often intended, and causes one only if the transaction then writes what it has read.
+// without `tx` is often intended, and warns only if the transaction then writes what it has read.
 //
 // An AsyncLocalStorage tells the function's calls from concurrent ones. Before Node.js 24, an
 // enabled one triples the cost of each `await` in the process. There, only the first transactions

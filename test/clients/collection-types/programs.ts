@@ -245,7 +245,7 @@ declare function mustGet<Input, Item extends { id: string }>(from: TenantRecords
 mustGet(acme).rank + mustGet(issues).rank;
 for (const each of [issues, users, payments]) await each.prepare({ onProgress: ({ records }) => records.toFixed() });`;
 
-/** Types that programs of 0.7.0 and 0.8.0 derive from ours. A new overload or option can break them. */
+/** Types that programs of 0.7.0 and 0.8.0 derive from ours. A new overload can break them. */
 const DERIVED = `
 import type { Collection, RangeOptions, RecordWriteOptions, Transaction } from "holdfast";
 type Listing = Parameters<typeof issues.list<"status">>;

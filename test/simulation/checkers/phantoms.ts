@@ -1,8 +1,8 @@
 // What the ranges that transactions have read say about their order (R1 to R8).
 //
-// A listing has no versions. So a key in such a range has to be inserted only once, and deleted only
-// by clients that have seen it. A listing with the key lies between its insert and every delete. One
-// without it lies before the insert or after a delete, and counts if real time decides that.
+// A listing has no versions. So a key in such a range has to be inserted only once, and deleted
+// only by clients that have seen it. A listing with the key lies between its insert and every
+// delete. One without it lies before the insert or after a delete, and counts if real time decides.
 import { covers, type KeyRange } from "../../../shared/protocol/range-check.ts";
 
 export interface Listed {

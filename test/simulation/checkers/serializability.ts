@@ -7,7 +7,7 @@
 //   - those that were sent after it had been answered
 //   - the one that wrote the next version of a key that it has read or written
 //   - those that read what it wrote
-//   - the one that inserted a key which its listing lacks, or deleted one which it has (phantoms.ts)
+//   - the one that inserted a key that its listing lacks, or deleted one that it has (phantoms.ts)
 //
 // If there is a cycle, no order exists.
 import { compare, parsePair } from "../../../shared/model/record.ts";

@@ -11,7 +11,7 @@ function overwrite(client: string): Message {
   return { op: "atomic", changes: [{ op: "put", key: KEY, value: client }], operation: `${client}!1` };
 }
 
-/** Ann's commit is applied, and Bob's is lost. Cem's reaches the next leader before their retries. */
+/** Ann's commit is applied, and Bob's lost. Cem's reaches the next leader before their retries. */
 const OVERWRITTEN: Script = {
   readCache: true,
   run(cluster) {

@@ -1,4 +1,4 @@
-// Clients scan partitions in transactions, and insert and delete keys there (R1 to R8). Others write
+// Clients scan ranges in transactions, and insert and delete keys there (R1 to R8). Others write
 // those keys without a check, and read what the transactions wrote. Each run of a function is one
 // operation with keys of its own, so a conflict that was reported for a commit is found, too.
 import type { Committed, Entry, KvClient, Transaction } from "../../../shared/client/client.ts";

@@ -16,7 +16,7 @@ import { cursorAt } from "./ranges.ts";
 
 /** A search doubles its reads until their records have this much JSON. */
 const SEARCHED_CHARS_MAX = 1024 * 1024;
-/** Each record that a transaction reads ahead counts towards its limit, and can cause a conflict. */
+/** What a transaction reads ahead counts towards its limit, and can cause a conflict. */
 const SEARCHED_IN_TRANSACTION_MAX = 50;
 
 export type PageOptions = ListOptions<unknown, Fields>;

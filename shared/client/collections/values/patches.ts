@@ -33,7 +33,7 @@ export function computedPatch(collection: string, compute: (record: Fields) => u
   const deleted = lacking.filter((name) => !Object.hasOwn(record, name));
   if (deleted.length === lacking.length && (returned === record || "id" in result))
     return { ...Object.fromEntries(lacking.map((name) => [name, undefined])), ...result };
-  // As in `({ token, ...rest }) => rest`. A result that changes a field is a patch, also with an id.
+  // As in `({ token, ...rest }) => rest`. One that changes a field is a patch, also with an id.
   const isCopy = "id" in result && Object.keys(result).every((name) => result[name] === had[name]);
   const [kept] = isCopy ? lacking : deleted;
   if (kept !== undefined)
