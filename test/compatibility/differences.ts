@@ -7,7 +7,9 @@ export interface Intended {
   readonly answers: readonly string[];
 }
 
-export const INTENDED: readonly Intended[] = [];
+export const INTENDED: readonly Intended[] = [
+  { reason: "A list or count of an index takes tx, which was refused.", answers: ["collection.queries with tx"] },
+];
 
 /** The calls that write, by their owner. */
 const WRITERS = {

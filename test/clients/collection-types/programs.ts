@@ -148,7 +148,9 @@ issues.list("label", { labels: ["bug"], open: true }); // refused: 'string[]'
 issues.list("owner", { assignee: undefined, parent: null }); // refused: 'undefined'
 issues.list("newest", { project: "web" }); // refused: never
 issues.iterate("newest", {}, { limit: 1 }); // refused: 'limit'
-kv.transaction((tx) => issues.count("newest", {}, { tx })); // refused: 'tx'`;
+kv.transaction((tx) => issues.count("newest", {}, { tx }));
+kv.transaction((tx) => issues.list("newest", {}, { tx }));
+kv.transaction((tx) => issues.count({ tx })); // refused: 'tx'`;
 
 const QUERIES = `
 export const states = anyOf(["todo", "done"]);
