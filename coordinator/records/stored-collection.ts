@@ -1,7 +1,7 @@
 // A collection without its application's code, for the shell and the console.
 //
 // Index entries depend only on the stored JSON and the stored definition. So the client library
-// keeps them right with a schema that accepts everything. Nothing here changes a definition.
+// keeps them right with a schema that accepts everything. Only `dropIndex` changes a definition.
 import type { KvClient } from "../../shared/client/client.ts";
 import { checkName } from "../../shared/client/collections/arguments.ts";
 import { withDamageAdvice } from "../../shared/client/collections/damage-advice.ts";
@@ -18,7 +18,8 @@ import {
   type StoredIndex,
 } from "../../shared/client/collections/format.ts";
 import { Store } from "../../shared/client/collections/store.ts";
-import type { TenantRecords } from "../../shared/client/collections/types.ts";
+import type { TenantRecords, UpkeepOptions } from "../../shared/client/collections/types.ts";
+import { dropIndex } from "../../shared/client/collections/upkeep.ts";
 import { textOf } from "../../shared/client/collections/views.ts";
 import { firstEntries } from "../../shared/client/collections/walk.ts";
 import type { CommitOptions } from "../../shared/client/options.ts";
@@ -99,6 +100,7 @@ export class StoredCollection {
   readonly #client: KvClient;
   readonly #store: Store;
   readonly #scope: string;
+  readonly #definition: Definition;
   readonly #onInvalid: OpenOptions["onInvalid"];
 
   constructor(client: KvClient, name: string, definition: Definition, options: OpenOptions) {
@@ -107,6 +109,7 @@ export class StoredCollection {
     this.indexes = currentIndexes(definition);
     this.limits = { timeoutMs, signal };
     this.#client = client;
+    this.#definition = definition;
     this.#scope = scopeOf(rootOf(name), tenant);
     this.#onInvalid = onInvalid;
     const [unique, sorted] = [this.indexes.filter((one) => one.unique), this.indexes.filter((one) => !one.unique)];
@@ -118,7 +121,7 @@ export class StoredCollection {
       onInvalid: ({ details }: KvError) => onInvalid?.(String(details["id"])),
     } as never);
     this.records = (tenant === undefined ? whole : whole.tenant(tenant)) as unknown as Records;
-    this.#store = new Store(client, declarationOf(name, { schema: ANYTHING }));
+    this.#store = new Store(client, declarationOf(name, { schema: ANYTHING, version: definition.minVersion }));
     this.conflicts = new Conflicts(this.#store, this.#scope, definition.indexes);
   }
 
@@ -173,8 +176,26 @@ export class StoredCollection {
     if (index?.ready) return index;
     if (index)
       throw new KvError("NOT_READY", `the index ${name} is not built yet: the application's prepare() builds it`);
+    throw this.#noIndex(name);
+  }
+
+  /** It need not be built. @throws KvError BAD_REQUEST */
+  indexToDrop(name: string): StoredIndex {
+    const [index, other] = this.#definition.indexes.filter((one) => one.name === name);
+    if (!index) throw this.#noIndex(name);
+    if (!other) return index;
+    const advice = "the application's prune() drops the forms that it does not declare";
+    throw badRequest(`the index ${name} was changed, and is stored in several forms; ${advice}`);
+  }
+
+  /** In all tenants. @throws KvError NOT_READY if the definition is incomplete */
+  dropIndex({ number }: StoredIndex, onDropped: () => void, onProgress: UpkeepOptions["onProgress"]): Promise<void> {
+    return dropIndex(this.#store, number, { onProgress, ...this.limits }, onDropped);
+  }
+
+  #noIndex(name: string): KvError {
     const known = this.indexes.map((one) => one.name).join(", ") || "none";
-    throw badRequest(`${this.name} has no index ${quotedKey(name)}. Its indexes: ${known}`);
+    return badRequest(`${this.name} has no index ${quotedKey(name)}. Its indexes: ${known}`);
   }
 
   /**

@@ -250,6 +250,7 @@ export const RECORD_ACTIONS = [
   "delete",
   "check",
   "repair",
+  "drop-index",
   "export",
   "import",
 ] as const;

@@ -19,6 +19,8 @@ interface ActionSpec {
   /** Besides --prefix and --tenant. */
   readonly options?: readonly string[];
   readonly writes?: true;
+  /** Then it refuses --tenant. */
+  readonly coversAllTenants?: true;
 }
 
 const WRITES = { options: [YES.name], writes: true } as const;
@@ -37,6 +39,13 @@ const ACTIONS: Readonly<Record<RecordAction, ActionSpec>> = {
   delete: { usage: "<id>", help: "also a damaged record", words: [1, 1], ...WRITES },
   check: { usage: "", help: "compare the records with the indexes", words: [0, 0] },
   repair: { usage: "", help: "mend the indexes", words: [0, 0], ...WRITES },
+  "drop-index": {
+    usage: "<index>",
+    help: "one that no code declares any more",
+    words: [1, 1],
+    coversAllTenants: true,
+    ...WRITES,
+  },
   export: { usage: "<file>", help: ".ndjson, .json or .csv; - is standard output", words: [1, 1], options: ["force"] },
   import: { usage: "<file>", help: "check the whole file, and insert it", words: [1, 1], ...WRITES },
 };
@@ -89,13 +98,14 @@ function requestOf(args: Arguments): RecordsRequest {
   const {
     words: [min, max],
     options = [],
+    coversAllTenants,
   } = ACTIONS[action];
   const { rest: words = [] } = args;
   if (words.length < min || words.length > max)
     throw new UsageError(words.length < min ? "a word is missing" : "too many words", {
       hint: `usage: records <name> ${usageOf(action)}`,
     });
-  const allowed = name === undefined ? ["prefix"] : ["prefix", "tenant", ...options];
+  const allowed = name === undefined ? ["prefix"] : ["prefix", ...(coversAllTenants ? [] : ["tenant"]), ...options];
   for (const [option, value] of Object.entries(args.options)) {
     if (!allowed.includes(option))
       throw new UsageError(

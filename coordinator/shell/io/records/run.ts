@@ -15,6 +15,7 @@ import { countOf, safeText, tableLines } from "../../text.ts";
 import { type Action, commandFor, incompleteDefinition, type Target } from "./action.ts";
 import { audit } from "./audit.ts";
 import { deleteRecord, update } from "./change.ts";
+import { dropIndex } from "./drop-index.ts";
 import { exportRecords } from "./export.ts";
 import { importRecords } from "./import.ts";
 import { count, find, get, list } from "./read.ts";
@@ -29,6 +30,7 @@ const ACTIONS: Readonly<Record<RecordAction, (action: Action) => Promise<Reply>>
   delete: deleteRecord,
   check: (action) => audit(action, "check"),
   repair: (action) => audit(action, "repair"),
+  "drop-index": dropIndex,
   export: exportRecords,
   import: importRecords,
 };
