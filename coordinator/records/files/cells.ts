@@ -1,15 +1,17 @@
 // Converts between the values of records and the cells of a spreadsheet.
 //
-// A cell has no type, so it takes that of its field in the stored records. What a locale writes in
-// its own way is accepted if it has one meaning, and refused if it has two.
+// A cell has no type, so it takes that of its field. What a locale writes in its own way is accepted
+// if it has one meaning, and refused if it has two.
 import { KvError } from "../../../shared/errors.ts";
+import { isObject } from "../../../shared/json.ts";
 import { type JsonType, typeOf } from "../json-types.ts";
 import { fitsNumber, parseJson } from "../typed-json.ts";
-import { DAY, type FieldShape, type Shape } from "./shape.ts";
+import type { Column } from "./columns.ts";
+import { readDate, readDay } from "./dates.ts";
+import { postgresArraysIn } from "./postgres-array.ts";
+import type { FieldType, Reading } from "./rows.ts";
 
 export type DecimalMark = "." | ",";
-/** An undefined value means that the record lacks the field. */
-export type Reading = { readonly value: unknown } | { readonly problem: string };
 
 /** What a spreadsheet saves in place of a long number, or of a formula's result. */
 const SHORTENED = String.raw`-?\d(?:[.,]\d+)?E\+\d\d+`;
@@ -29,7 +31,6 @@ const NUMBERS: Readonly<Record<DecimalMark, RegExp>> = {
   ".": /^([-+]?)(0|[1-9]\d*|[1-9]\d{0,2}(?:[,'’\s]\d{3})+)(?:\.(\d+))?([eE][-+]?\d+)?$/,
   ",": /^([-+]?)(0|[1-9]\d*|[1-9]\d{0,2}(?:[.'’\s]\d{3})+)(?:,(\d+))?([eE][-+]?\d+)?$/,
 };
-const INSTANT = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?)(?:Z|([-+]\d\d):?(\d\d)?))?$/;
 
 /** An apostrophe keeps a spreadsheet from running text as a formula. */
 export function cellOf(value: unknown): string {
@@ -43,22 +44,33 @@ export function textIn(cell: string): string {
 }
 
 /** @param mark Undefined if the file does not show which it uses. */
-export function readCell(cell: string, name: string, shape: Shape, mark: DecimalMark | undefined): Reading {
+export function readCell(cell: string, column: Column, mark: DecimalMark | undefined): Reading {
   if (IS_SHORTENED.test(cell))
     return { problem: "may have lost digits: format the column as text, and enter it again" };
   if (IS_FAILED.test(cell)) return { problem: "is the error of a formula" };
-  if (name === "id") return { value: cell === "" ? undefined : textIn(cell) };
-  const field = shape.fields.get(name);
-  const isText = field?.types.has("text") === true;
-  if ((isText ? cell : cell.trim()) === "") {
-    if (!field || shape.isOptional(name)) return { value: undefined };
-    if (field.types.has("null")) return { value: null };
-    return isText && !field.hasOnlyDays ? { value: "" } : { problem: "is empty, unlike in the stored records" };
-  }
-  const types = [...(field?.types ?? [])].filter((type) => type !== "null" && !(isText && type === "date"));
-  const readings = field ? types.map((type) => readAs(type, textIn(cell), field, mark)) : [];
+  const { field } = column;
+  if (!field) return { value: undefined };
+  const isText = field.types.has("text");
+  if ((isText ? cell : cell.trim()) !== "") return readText(textIn(cell), field, column, mark);
+  if (field.isOptional) return { value: undefined };
+  if (field.types.has("null")) return { value: null };
+  return isText && !field.hasOnlyDays ? { value: "" } : { problem: "is empty, but the field needs a value" };
+}
+
+/** Reads text as the one type of its field that it fits. */
+export function readText(text: string, field: FieldType, column: Column, mark: DecimalMark | undefined): Reading {
+  const isText = field.types.has("text");
+  // Such as "auto" in a field of numbers, or a date that the schema keeps as text.
+  if ((!isText || field.hasOnlyDays) && field.outputOf?.(text) === text) return { value: text };
+  const types = [...field.types].filter((type) => type !== "null" && !(isText && type === "date"));
+  const readings = types.map((type) => readAs(type, text, column, mark));
   const valid = readings.filter((reading) => "value" in reading);
-  if (valid.length > 1) return { problem: `may be ${types.join(" or ")}, as in the stored records: import JSON` };
+  if (valid.length > 1) {
+    // A schema that takes any JSON also takes text.
+    const json = field.outputOf && valid.findLast(({ value }) => isObject(value));
+    const meanings = valid.map(({ value }) => typeOf(value)).join(" or ");
+    return json ?? { problem: `may be ${meanings}, and the field takes either: import JSON` };
+  }
   return valid[0] ?? readings[0] ?? { problem: "has no known type, because the stored records have null: import JSON" };
 }
 
@@ -68,17 +80,16 @@ export function markIn(cell: string): DecimalMark | undefined {
   return marks.length === 1 ? marks[0] : undefined;
 }
 
-function readAs(type: JsonType, text: string, { hasOnlyDays }: FieldShape, mark: DecimalMark | undefined): Reading {
+function readAs(type: JsonType, text: string, column: Column, mark: DecimalMark | undefined): Reading {
   const trimmed = text.trim();
   if (type === "number") return readNumber(trimmed, mark);
-  if (type === "date") return readDate(trimmed);
+  if (type === "date") return readDate(trimmed, column);
   if (type === "boolean")
     return TRUE.test(trimmed) || FALSE.test(trimmed)
       ? { value: TRUE.test(trimmed) }
       : { problem: "is not true or false" };
-  if (type !== "text") return readJson(type, text);
-  if (!hasOnlyDays) return { value: text };
-  return isDay(trimmed) ? { value: trimmed } : { problem: "is not a day such as 2030-12-31" };
+  if (type !== "text") return readJson(type, text, column);
+  return column.field?.hasOnlyDays ? readDay(trimmed, column) : { value: text };
 }
 
 function readNumber(text: string, mark: DecimalMark | undefined): Reading {
@@ -96,25 +107,15 @@ function digitsOf(text: string, mark: DecimalMark): string | undefined {
   return `${sign === "-" ? sign : ""}${whole.replace(/\D/g, "")}${fraction ? `.${fraction}` : ""}${exponent}`;
 }
 
-/** A day without a time begins in UTC, as for `new Date`. */
-function readDate(text: string): Reading {
-  const [, day = "", time = "00:00", hours = "+00", minutes = "00"] = INSTANT.exec(text) ?? [];
-  const date = new Date(`${day}T${time}${hours}:${minutes}`);
-  if (isDay(day) && !Number.isNaN(date.getTime())) return { value: date.toISOString() };
-  return { problem: "is not a date such as 2030-12-31 or 2030-12-31T14:05Z" };
-}
-
-/** `Date` would take 30 February for a day in March. */
-function isDay(text: string): boolean {
-  return DAY.test(text) && typeOf(`${text}T00:00:00.000Z`) === "date";
-}
-
-function readJson(type: JsonType, text: string): Reading {
+function readJson(type: JsonType, text: string, { field }: Column): Reading {
   try {
     const value = parseJson(text);
     if (typeOf(value) === type) return { value };
   } catch (error) {
     if (!(error instanceof KvError)) throw error;
   }
+  // The schema may also have a notation of its own, such as "a, b".
+  const value = [...postgresArraysIn(text), text].find((one) => typeOf(field?.outputOf?.(one) ?? null) === type);
+  if (value !== undefined) return { value };
   return { problem: `is not JSON such as ${type === "array" ? '["a","b"]' : '{"a":1}'}` };
 }

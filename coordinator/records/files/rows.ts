@@ -1,5 +1,35 @@
-// What the readers of all formats return.
+// What the readers of all formats get, and what they return.
 import type { Fields } from "../../../shared/json.ts";
+import type { JsonType } from "../json-types.ts";
+import type { Remarks } from "./remarks.ts";
 
 /** `place` is such as `row 3`, as a spreadsheet counts, or `line 3`. */
 export type Row = { readonly place: string } & ({ readonly fields: Fields } | { readonly problem: string });
+
+/** An undefined value means that the record lacks the field. */
+export type Reading = { readonly value: unknown } | { readonly problem: string };
+
+export interface FieldType {
+  readonly types: ReadonlySet<JsonType>;
+  /** Whether all its text is like 2030-12-31, which spreadsheets rewrite. */
+  readonly hasOnlyDays: boolean;
+  readonly isOptional: boolean;
+  /** What a write of the value stores, or undefined if it is refused. Only a schema can tell. */
+  readonly outputOf?: (value: unknown) => unknown;
+}
+
+/** The fields of a collection, according to its schema or its stored records. */
+export interface FieldTypes {
+  readonly names: readonly string[];
+  /** @param examples The file's values for the field. */
+  field(name: string, examples: readonly unknown[]): FieldType | undefined;
+}
+
+export interface ReadOptions {
+  readonly types: FieldTypes;
+  /** Whether the application's schema will check the rows. */
+  readonly hasSchema: boolean;
+  readonly remarks: Remarks;
+  /** Gets the number of rows that are parsed so far. It may throw. */
+  readonly onParsed: (rows: number) => void;
+}

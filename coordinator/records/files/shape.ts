@@ -3,20 +3,20 @@
 import type { Fields } from "../../../shared/json.ts";
 import { RECORDS_FIELDS_MAX } from "../../../shared/limits.ts";
 import { accepts, type JsonType, typeOf } from "../json-types.ts";
+import type { FieldType, FieldTypes } from "./rows.ts";
 
 export const DAY = /^\d{4}-\d\d-\d\d$/;
 
-export interface FieldShape {
+interface FieldShape {
   readonly types: Set<JsonType>;
   /** How many records have the field. */
   records: number;
-  /** Whether all its text is like 2030-12-31, which spreadsheets rewrite. */
   hasOnlyDays: boolean;
   /** The length of a text such as 01234, whose zeros spreadsheets drop. 0 if there is none. */
   paddedDigits: number;
 }
 
-export class Shape {
+export class Shape implements FieldTypes {
   /** In the order in which they first appear. */
   readonly fields = new Map<string, FieldShape>();
   records = 0;
@@ -34,6 +34,15 @@ export class Shape {
       field.hasOnlyDays &&= DAY.test(value);
       if (/^0\d+$/.test(value)) field.paddedDigits = value.length;
     }
+  }
+
+  get names(): string[] {
+    return [...this.fields.keys()];
+  }
+
+  field(name: string): FieldType | undefined {
+    const field = this.fields.get(name);
+    return field && { ...field, isOptional: this.isOptional(name) };
   }
 
   isOptional(name: string): boolean {

@@ -5,6 +5,7 @@ import type { Fields } from "../../../shared/json.ts";
 import { RECORDS_FIELDS_MAX } from "../../../shared/limits.ts";
 import { jsonText } from "../../../shared/text.ts";
 import { cellOf, readCell } from "./cells.ts";
+import { type Column, columnOf } from "./columns.ts";
 import type { Shape } from "./shape.ts";
 
 type Pages = AsyncIterable<readonly Fields[]> | Iterable<readonly Fields[]>;
@@ -31,16 +32,17 @@ export async function* jsonTexts(pages: Pages): AsyncGenerator<string> {
  */
 export async function* csvTexts(pages: Pages, shape: Shape, inexact: Set<string>): AsyncGenerator<string> {
   const names = [...new Set(["id", ...shape.fields.keys()])];
-  const checkedCell = (name: string, value: unknown): string => {
+  const columns = names.map((name) => columnOf(name, [], { types: shape }));
+  const checkedCell = (column: Column, value: unknown): string => {
     const cell = cellOf(value);
-    const read = readCell(cell, name, shape, ".");
+    const read = readCell(cell, column, ".");
     const isText = !cell.includes("\0") && !/\p{Surrogate}/u.test(cell);
-    if (!isText || "problem" in read || !isSameJson(read.value, value)) inexact.add(name);
+    if (!isText || "problem" in read || !isSameJson(read.value, value)) inexact.add(column.name);
     return cell;
   };
   const recordLine = (record: Fields): string => {
     if (Object.keys(record).every((name) => shape.fields.has(name)))
-      return lineOf(names.map((name) => checkedCell(name, ownField(record, name))));
+      return lineOf(columns.map((column) => checkedCell(column, ownField(record, column.name))));
     throw badRequest(`the records have over ${RECORDS_FIELDS_MAX} fields, or have just got a new one: export JSON`);
   };
   yield BYTE_ORDER_MARK + lineOf(names.map(cellOf));

@@ -2,7 +2,8 @@
 // and UTF-16 with one, as Windows PowerShell and Excel write it.
 //
 // Other encodings cannot be detected, and a wrong guess would store garbage. So such a file is
-// refused, with the line number and a command that converts it.
+// refused, with the line number and a command that converts it. Only a caller that has the whole
+// file, and shows the guess to its user, also gets Windows-1252.
 
 import { IMPORT_LINE_BYTES_MAX } from "../../../shared/limits.ts";
 import { UsageError } from "../failure.ts";
@@ -14,6 +15,8 @@ export interface Line {
   /** With its line end. */
   readonly text: string;
 }
+
+type Chunks = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 
 /** Magic numbers of binary formats, and what to do with such a file. */
 const NOT_TEXT: readonly (readonly [start: readonly number[], what: string, hint: string])[] = [
@@ -43,7 +46,7 @@ const CONVERT_UTF_16 = CONVERT.replace("WINDOWS-1252 or GBK", "UTF-16LE");
 const LINE_END = /(?<=\n)|(?<=\r)(?!\n)/;
 
 /** @throws UsageError without the name of the file */
-export async function* linesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Line, undefined> {
+export async function* linesOf(chunks: Chunks): AsyncGenerator<Line, undefined> {
   let number = 0;
   let rest = "";
   const split = function* (text: string): Iterable<Line> {
@@ -66,8 +69,36 @@ export async function* linesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerato
   if (rest !== "") yield* split(rest);
 }
 
+/** @throws UsageError as `linesOf` does */
+export async function wholeText(bytes: Uint8Array): Promise<{ readonly text: string; readonly isGuess: boolean }> {
+  const decoder = decoderFor(bytes);
+  const unicode = unicodeIn(bytes, decoder);
+  const text = unicode ?? (decoder.encoding === "utf-8" ? windows1252In(bytes) : undefined);
+  if (text !== undefined && !text.includes("\0")) return { text, isGuess: unicode === undefined };
+  // Line by line, it fails with the place and the cause.
+  const lines = linesOf([bytes]);
+  while (!(await lines.next()).done);
+  throw new UsageError(": the file is not text", { hint: CONVERT });
+}
+
+function unicodeIn(bytes: Uint8Array, decoder: InstanceType<typeof TextDecoder>): string | undefined {
+  try {
+    return decoder.decode(bytes);
+  } catch {
+    return undefined;
+  }
+}
+
+/** Undefined if some characters are UTF-8, or some bytes have no meaning in Windows-1252. */
+function windows1252In(bytes: Uint8Array): string | undefined {
+  if (/[\u0080-\uFFFC]/.test(new TextDecoder("utf-8", { ignoreBOM: true }).decode(bytes))) return undefined;
+  // Without `stream`, Node.js 20 decodes Latin-1, which lacks the euro sign.
+  const text = new TextDecoder("windows-1252").decode(bytes, { stream: true });
+  return /[\u0080-\u009F]/.test(text) ? undefined : text;
+}
+
 /** The text in pieces. @param line The number of the line that is being read. */
-async function* textsOf(chunks: AsyncIterable<Uint8Array>, line: () => number): AsyncGenerator<string> {
+async function* textsOf(chunks: Chunks, line: () => number): AsyncGenerator<string> {
   let decoder: InstanceType<typeof TextDecoder> | undefined;
   let bytes = new Uint8Array(0);
   for await (const chunk of chunks) {

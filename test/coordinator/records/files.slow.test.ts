@@ -1,10 +1,14 @@
 // `records export` and `records import`.
+import fs from "node:fs";
 import path from "node:path";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { KvClient } from "../../../shared/client/client.ts";
 import type { Fields } from "../../../shared/json.ts";
+import { RECORDS_TITLE_ROWS_MAX } from "../../../shared/limits.ts";
 import { LONG } from "../../support/long.ts";
+import { FakeCluster } from "../shell/fake-cluster.ts";
+import { CTRL_D, openTerminal } from "../shell/open-terminal.ts";
 import { EXAMPLE, SHEETS } from "./spreadsheets.ts";
 import { ANN, BOB, byId, folder, kv, ndjson, run, shell, stored, users, useUsers } from "./store.ts";
 
@@ -19,10 +23,10 @@ test("a spreadsheet's file loads exactly, or is refused with its row before the 
     const found = await stored();
     await Promise.all(records.map(({ id }) => users.delete(id)));
     const expected = refusal ?? (isAmbiguous && status !== 0 ? /row \d+: age ".*" may be/ : undefined);
-    expect(errors).toMatch(expected ?? /^$/);
+    expect(errors).toMatch(expected ?? /^(?:Note: .*\n|Warning: .* Windows-1252.*\n)*$/);
     expect([status, found]).toEqual(expected ? [2, [EXAMPLE]] : [0, [...records, EXAMPLE]]);
   });
-  await fc.assert(property, { numRuns: LONG ? 1_000 : 80 });
+  await fc.assert(property, { numRuns: LONG ? 1_000 : 150 });
 });
 
 const TEXT = fc.string({
@@ -92,7 +96,13 @@ test.for([
   ['row 2: "x" is in column 3', "email,age,\nb,1,x"],
   ["row 3: a quote is never closed", 'email,age\n"b\nb",1\n"c,2\n'],
   ["line 2: has the same id as line 1", ndjson([BOB, BOB])],
-  ["line 2: the id must be text", ndjson([BOB, { id: 3 }])],
+  ["line 2: the id must be text", ndjson([BOB, { id: true }])],
+  ["line 2: id 9007199254740992 may have lost digits", ndjson([BOB, { id: 2 ** 53 }])],
+  ['line 1: both "users" and "posts" list records', JSON.stringify({ users: [BOB], posts: [{ id: "1" }] })],
+  [":3: the text is not valid UTF-8", Buffer.concat([Buffer.from("id,email\n2,é\n"), Buffer.from("3,é\n", "latin1")])],
+  [":2: the text is not valid UTF-8", Buffer.from("id,email\n2,M\x81ller\n", "latin1")],
+  [":1: there is a NUL character", Buffer.from("id,email\n2,é\n", "utf16le")],
+  ["row 1: this is no header: name", `${"title\n".repeat(RECORDS_TITLE_ROWS_MAX + 1)}id,age\n2,1`],
   ["line 2: not valid JSON", `${ndjson([BOB])}{"id":`],
   ["line 2: the record has 2000", ndjson([BOB, { bio: "é".repeat(1e6) }])],
   ["needs over 50 index entries", ndjson([BOB, { age: Array.from({ length: 51 }, (_, at) => at) }])],
@@ -109,7 +119,72 @@ test("it warns of rows without ids, and of those unlike the stored records", asy
   await users.insert({ ...ANN, zip: "01234" });
   const { status, errors } = await run(IMPORT, JSON.stringify({ age: "5", zip: "1234", mail: "b" }, null, 2));
   expect(status).toBe(0);
-  expect(errors).toMatch(/1 row without an id.*email is missing.*age has the type text.*leading zeros.*mail is not/s);
+  expect(errors).toMatch(/email is missing.*age has the type text.*leading zeros.*mail is not.*1 row without an id/s);
+});
+
+test("each assumption is printed once", async () => {
+  await users.insert({ ...ANN, createdAt: EXAMPLE.createdAt });
+  const text = "Users\nid, email, age, Created At\n2, é€, 1, 1.2.2030 9:00\n3, è, 1, 13.2.2030 9:00\n";
+  const { errors } = await run(IMPORT, Buffer.from(text.replace("€", "\x80"), "latin1"));
+  expect(errors.split("\n")).toEqual([
+    "Note: spaces beside separators are dropped, as in the header: row 2.",
+    "Note: rows above the header are skipped: row 1.",
+    "Note: names are matched to fields: Created At as createdAt.",
+    "Note: dates are read as day/month/year: createdAt.",
+    "Note: times without a zone are read as UTC: createdAt.",
+    expect.stringMatching(/^Warning: .* line 3: .* Windows-1252. If " é€" is wrong/),
+    "",
+  ]);
+});
+
+test.for<[Fields, Fields]>([
+  [
+    { id: 2, active: 0, phone: 110 },
+    { id: "2", active: false, phone: "110" },
+  ],
+  [
+    { ID: "2", created_at: "1970-01-01 00:00:00", tags: '["b"]' },
+    { id: "2", createdAt: EXAMPLE.createdAt, tags: ["b"] },
+  ],
+])("JSON takes the names and types of the stored records: %j", async ([given, expected]) => {
+  await users.insert(EXAMPLE);
+  await run(IMPORT, JSON.stringify({ total: 1, data: [given] }, null, 2));
+  expect(await stored()).toEqual([expected, EXAMPLE]);
+});
+
+test.for<Fields>([
+  { createdAt: "2030-12-31T14:05:00+01:00", created_at: "x", name: "[1]" },
+  { createdAt: "soon", active: 2, age: null, phone: 1.5 },
+  { _id: { $oid: "a" }, friends: [{ id: "1" }] },
+])("JSON that the application's schema may accept is stored as it is: %j", async (fields) => {
+  await users.insert(EXAMPLE);
+  await run(IMPORT, ndjson([{ id: "2", ...fields }]));
+  expect(await stored()).toEqual([{ id: "2", ...fields }, EXAMPLE]);
+});
+
+test("a wrapper is named if no stored record shows that it is one", async () => {
+  expect((await run(IMPORT, JSON.stringify({ data: [ANN] }))).errors).toContain('one record, with the list "data"');
+});
+
+test("a terminal sees a guessed cell and a new tenant before the first write, and is asked", async () => {
+  await users.insert(ANN);
+  const file = path.join(folder, "excel.csv");
+  fs.writeFileSync(file, "id;email;age\n1;zoé;1\n", "latin1");
+  const terminal = openTerminal(new FakeCluster(), shell);
+  await terminal.shows("> ");
+  for (const [answer, shown] of [
+    ["n", /Nothing was stored.*> /s],
+    ["y", /Imported 1 record.*> /s],
+  ] as const) {
+    terminal.type(`records users import '${file}' --tenant acme\r`);
+    await terminal.shows(/"zoé".*the tenant "acme" has no records in users yet.*\[y\/N\]/s);
+    expect(await users.tenant("acme").count()).toBe(0);
+    terminal.type(`${answer}\r`);
+    await terminal.shows(shown);
+  }
+  terminal.type(CTRL_D);
+  await terminal.status;
+  expect((await run(`${IMPORT} --tenant acme`, ndjson([BOB]))).errors).not.toContain("tenant");
 });
 
 test("it names each stored duplicate, and a stray entry is none", async () => {

@@ -2,7 +2,7 @@
 import fc from "fast-check";
 
 const TEXT = fc.string({
-  unit: fc.constantFrom("a", "é", " ", ",", ";", "\t", '"', "\n", "\r\n", "007", "TRUE"),
+  unit: fc.constantFrom("a", "é", "5€", " ", ",", ";", "\t", '"', "\n", "\r\n", "007", "TRUE"),
   maxLength: 5,
 });
 const DATE = fc.date({ min: new Date(0), max: new Date("2100-01-01"), noInvalidDate: true });
@@ -15,7 +15,7 @@ const FIELDS = fc.record({
     fc.integer().map((cents) => cents / 100),
   ),
   active: fc.boolean(),
-  created: DATE.map((date) => date.toISOString()),
+  createdAt: DATE.map((date) => `${date.toISOString().slice(0, 19)}.000Z`),
   born: DATE.map((date) => date.toISOString().slice(0, 10)),
   tags: fc.array(TEXT, { maxLength: 2 }),
 });
@@ -27,7 +27,7 @@ export const EXAMPLE = {
   phone: "x",
   age: 1,
   active: true,
-  created: new Date(0).toISOString(),
+  createdAt: new Date(0).toISOString(),
   born: "2000-01-01",
   tags: ["a"],
 };
@@ -36,6 +36,8 @@ const NAMES = Object.keys(EXAMPLE) as (keyof Person)[];
 
 const LOCALES = [
   { tag: "en-US", separator: ",", booleans: ["FALSE", "TRUE"] },
+  { tag: "en-GB", separator: ",", booleans: ["f", "t"] },
+  { tag: "nl-NL", separator: ";", booleans: ["ONWAAR", "WAAR"] },
   { tag: "de-DE", separator: ";", booleans: ["FALSCH", "WAHR"] },
   { tag: "de-CH", separator: ";", booleans: ["False", "True"] },
   { tag: "fr-FR", separator: ";", booleans: ["FAUX", "VRAI"] },
@@ -47,8 +49,24 @@ const ENCODINGS = {
   "UTF-8 with a mark": (text: string) => Buffer.from(`\uFEFF${text}`),
   "UTF-16LE": (text: string) => Buffer.from(`\uFEFF${text}`, "utf16le"),
   "UTF-16BE": (text: string) => Buffer.from(`\uFEFF${text}`, "utf16le").swap16(),
-  "Windows-1252": (text: string) => Buffer.from(text.replaceAll("\u202f", "\xa0").replaceAll("’", "\x92"), "latin1"),
+  "Windows-1252": (text: string) =>
+    Buffer.from(text.replaceAll("\u202f", "\xa0").replaceAll("’", "\x92").replaceAll("€", "\x80"), "latin1"),
 };
+
+const UTC = { timeZone: "UTC" };
+const TIMES = {
+  iso: (date: Date) => date.toISOString(),
+  sql: (date: Date) => date.toISOString().slice(0, 19).replace("T", " "),
+  india: (date: Date) => new Date(date.getTime() + 330 * 60_000).toISOString().replace("Z", "+05:30"),
+  mail: (date: Date) => date.toUTCString(),
+  local: (date: Date, tag: string) => date.toLocaleString(tag, UTC),
+};
+
+/** Whether some date has two meanings, and none shows which. */
+function lacksOrder(dates: readonly string[]): boolean {
+  const pairs = dates.map((date) => [Number(date.slice(5, 7)), Number(date.slice(8, 10))] as const);
+  return pairs.every(([, day]) => day <= 12) && pairs.some(([month, day]) => month !== day);
+}
 
 /** What a spreadsheet does to a cell, so that its value cannot be recovered. */
 const LOSSES: readonly (readonly [name: keyof Person, cell: (person: Person, tag: string) => string])[] = [
@@ -56,15 +74,16 @@ const LOSSES: readonly (readonly [name: keyof Person, cell: (person: Person, tag
   ["age", (_, tag) => `${(1.2).toLocaleString(tag)}E+11`],
   ["id", () => "1E+15"],
   ["name", () => "#NAME?"],
-  ["born", ({ born }, tag) => new Date(born).toLocaleDateString(tag)],
-  ["created", ({ created }, tag) => new Date(created).toLocaleString(tag)],
-  ["created", ({ created }) => created.slice(0, 16).replace("T", " ")],
-  ["created", () => "45292"],
+  ["born", () => "31.12.30"],
+  ["createdAt", () => "########"],
+  ["createdAt", () => "45292"],
 ];
 
 const HABITS = fc.record({
   locale: fc.constantFrom(...LOCALES),
   encoding: fc.constantFrom(...(Object.keys(ENCODINGS) as (keyof typeof ENCODINGS)[])),
+  times: fc.constantFrom(...(Object.keys(TIMES) as (keyof typeof TIMES)[])),
+  title: fc.constantFrom([], [], ["Our users, by age; all of them"], ["Name", "Users"]),
   lineEnd: fc.constantFrom("\n", "\r\n", "\r"),
   columns: fc.shuffledSubarray([...NAMES, "" as const, "" as const], { minLength: NAMES.length + 2 }),
   /** Before the header, and before each row. */
@@ -75,6 +94,8 @@ const HABITS = fc.record({
     "quote all",
     "grouping",
     "capitals",
+    "underscores",
+    "padding",
     "no last line end",
     "bare empty rows",
     "no empty columns",
@@ -99,7 +120,7 @@ export interface Sheet {
 export const SHEETS = fc
   .tuple(fc.array(FIELDS, { minLength: 1, maxLength: 4 }), HABITS)
   .map(([drawn, habits]): Sheet => {
-    const { locale, encoding, lineEnd, emptyRows, loss } = habits;
+    const { locale, encoding, lineEnd, emptyRows, loss, times, title } = habits;
     const flags = new Set(habits.flags);
     const records = drawn.map((fields, at) => ({ id: `00${at}`, ...fields }));
     const separator = flags.has("tabs") ? "\t" : locale.separator;
@@ -107,33 +128,38 @@ export const SHEETS = fc
     const cellOf = (person: Person, name: keyof Person): string => {
       const value = person[name];
       if (loss?.[0] === name && person === records.at(-1)) return loss[1](person, locale.tag);
+      if (name === "createdAt") return TIMES[times](new Date(person.createdAt), locale.tag);
+      if (name === "born" && times === "local") return new Date(person.born).toLocaleDateString(locale.tag, UTC);
       if (typeof value === "number") return value.toLocaleString(locale.tag, { useGrouping: flags.has("grouping") });
       if (typeof value === "boolean") return locale.booleans[value ? 1 : 0];
       return typeof value === "string" ? value : JSON.stringify(value);
     };
+    const padding = flags.has("padding") && !flags.has("tabs") ? " " : "";
     const quoted = (cell: string): string =>
-      flags.has("quote all") || /["\r\n]/.test(cell) || cell.includes(separator)
+      flags.has("quote all") || /["\r\n]/.test(cell) || cell.includes(separator) || (padding && /^\s/.test(cell))
         ? `"${cell.replaceAll('"', '""')}"`
         : cell;
     const gap = Array.from({ length: emptyRows }, () => (flags.has("bare empty rows") ? [] : columns.map(() => "")));
+    const names = columns.map((name) => (flags.has("underscores") ? name.replace("At", "_at") : name));
     const rows = [
-      columns.map((name) => (flags.has("capitals") ? name.toUpperCase() : name)),
+      ...(title.length > 0 ? [title] : []),
+      names.map((name) => (flags.has("capitals") ? name.toUpperCase() : name)),
       ...records.map((person) => columns.map((name) => name && cellOf(person, name))),
     ].flatMap((row) => [...gap, row]);
-    const lines = [...rows, ...gap].map((row) => row.map(quoted).join(separator));
+    const lines = [...rows, ...gap].map((row) => row.map(quoted).join(separator + padding));
     const text = [
       ...(flags.has("sep=") ? [`sep=${separator}`] : []),
       ...lines,
       ...(flags.has("no last line end") ? [] : [""]),
     ].join(lineEnd);
-    const foreignLine =
-      encoding === "Windows-1252" ? text.split(/\r\n?|\n/).findIndex((line) => /\P{ASCII}/u.test(line)) + 1 : 0;
-    const lost = loss && new RegExp(`row ${rows.length}: (${loss[0]} "|age .* may be)`);
+    const lost = loss && new RegExp(`row ${rows.length}: (${loss[0]} "|.* may be)`);
+    const isUnordered =
+      times === "local" && (["born", "createdAt"] as const).some((name) => lacksOrder(records.map((one) => one[name])));
     return {
       records,
       text,
       bytes: ENCODINGS[encoding](text),
-      refusal: foreignLine > 0 ? new RegExp(`:${foreignLine}: the text is not valid UTF-8`) : lost,
+      refusal: lost ?? (isUnordered ? /row \d+: .* may be/ : undefined),
       isAmbiguous: records.some((person) => /^-?[1-9]\d{0,2}[.,]\d{3}$/.test(cellOf(person, "age"))),
     };
   });

@@ -3,6 +3,7 @@ import fc from "fast-check";
 import picocolors from "picocolors";
 import { expect, test } from "vitest";
 import { cellOf, readCell, textIn } from "../../../coordinator/records/files/cells.ts";
+import { columnOf } from "../../../coordinator/records/files/columns.ts";
 import { Shape } from "../../../coordinator/records/files/shape.ts";
 import { changeText, riskyChanges } from "../../../coordinator/records/json-types.ts";
 import { collectionKeyOf } from "../../../coordinator/records/keys.ts";
@@ -56,7 +57,31 @@ test.for([
   for (const a of values) shape.learn({ a });
   const reading =
     expected instanceof RegExp ? { problem: expect.stringMatching(expected) as string } : { value: expected };
-  expect(readCell(cell, "a", shape, undefined)).toEqual(reading);
+  expect(readCell(cell, columnOf("a", [cell], { types: shape }), undefined)).toEqual(reading);
+});
+
+test.for<[string, string[], string | RegExp]>([
+  ["2030-01-02 05:30:00+05:30", [], DATE],
+  ["2030-01-01 20:30:00.000 -0330", [], DATE],
+  ["2030/1/2", [], DATE],
+  ["2 Jan 2030", [], DATE],
+  ["January 2, 2030 12:00 AM", [], DATE],
+  ["2 Foo 2030", [], /not a date/],
+  ["2030-01-02 00:00 CET", [], /not a date/],
+  ["02.01.2030", ["31.12.2030"], DATE],
+  ["1/2/2030", ["12/31/2030"], DATE],
+  ["1/2/2030", ["12/12/2030"], /the day or the month/],
+  ["1/2/2030", ["12/31/2030", "31/12/2030"], /both 31.12.2030 and 12.31.2030/],
+  ["12/31/30", [], /without its century/],
+  ["1893542400", [], DATE],
+  ["1893542400000", [], DATE],
+  ["1893542400", ["1893542400000"], /in a column with both/],
+  ["20300102", [], /not a date/],
+])("the date %j in a column with %j is %s", ([cell, others, expected]) => {
+  const types = new Shape();
+  types.learn({ a: DATE });
+  const reading = readCell(cell, columnOf("a", [cell, ...others], { types }), undefined);
+  expect("value" in reading ? reading.value : reading.problem).toMatch(expected);
 });
 
 test("no text becomes a formula, whatever separator the spreadsheet expects", () => {

@@ -1,6 +1,7 @@
 // The action import. It only inserts: a row that meets a stored record is named and skipped. If
 // that record equals the row, an earlier run has stored it, so a file with ids can be run again.
 import { KvError } from "../../../../shared/errors.ts";
+import { quotedKey } from "../../../../shared/text.ts";
 import type { Reply } from "../../command.ts";
 import { throwIfCancelled } from "../../failure.ts";
 import { countOf, escaped, safeText } from "../../text.ts";
@@ -21,7 +22,7 @@ export async function importRecords(action: Action): Promise<Reply> {
   const [file = ""] = action.words;
   const source = file === "-" ? "standard input" : safeText(file);
   const plan = await planImport(action, source);
-  await warnFirst(action, source, plan);
+  await warnFirst(action, plan);
   const totals: Totals = { imported: 0, unchanged: 0, duplicates: [] };
   for (let start = 0; start < plan.rows.length; start += BATCH_ROWS) {
     const batch = plan.rows.slice(start, start + BATCH_ROWS);
@@ -41,13 +42,19 @@ export async function importRecords(action: Action): Promise<Reply> {
 }
 
 /** The schema may accept what no stored record has, so a script continues. */
-async function warnFirst({ context, args }: Action, source: string, { withoutId, doubts }: ImportPlan): Promise<void> {
+async function warnFirst(action: Action, { rows, withoutId, hasDoubts }: ImportPlan): Promise<void> {
+  const { context, target, collection, args } = action;
+  if (target.tenant !== undefined && rows.length > 0 && !(await context.retry(() => hasRecords(collection))))
+    context.warn(escaped(`Note: the tenant ${quotedKey(target.tenant)} has no records in ${target.name} yet.`));
   if (withoutId > 0)
     context.warn(`Warning: a second import can double the ${countOf(withoutId, "row")} without an id.`);
-  for (const [doubt, place] of doubts) context.warn(escaped(`Warning: ${source}, first in ${place}: ${doubt}.`));
-  if (doubts.size === 0 || !context.isInteractive || context.json || "yes" in args.options) return;
-  if (!(await context.confirm("The application may fail to read such records. Import them?")))
+  if (!hasDoubts || !context.isInteractive || context.json || "yes" in args.options) return;
+  if (!(await context.confirm("Import the records in spite of these warnings?")))
     throw new KvError("CANCELLED", "Nothing was stored.");
+}
+
+async function hasRecords(collection: Action["collection"]): Promise<boolean> {
+  return (await collection.page({ limit: 1 })).items.length > 0;
 }
 
 function interruptedText({ withoutId }: ImportPlan, batch: readonly PlannedRow[], { imported }: Totals): string {

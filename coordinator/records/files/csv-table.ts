@@ -1,0 +1,101 @@
+// Splits CSV into a header and rows of cells. The header is the row near the top that names most
+// fields. It shows the separator, and whether the file pads or quotes its cells.
+import { CsvError, type Options, parse } from "csv-parse/sync";
+import { RECORDS_TITLE_ROWS_MAX } from "../../../shared/limits.ts";
+import { textIn } from "./cells.ts";
+import type { FieldNames } from "./names.ts";
+import type { ReadOptions } from "./rows.ts";
+
+/** Of Excel, and of PowerShell. A spreadsheet does not count it as a row. */
+const PREAMBLE = /^(?:"?sep=(.)"?|#TYPE [\w.].*)(?:\r\n?|\n)/i;
+const SEPARATORS = [",", ";", "\t"];
+const SEARCHED_CHARS = 256 * 1024;
+
+export interface Cells {
+  /** The first row is 1. */
+  readonly number: number;
+  readonly cells: readonly string[];
+  /** The columns with `""`. SQL's tools write empty text like that, and NULL as nothing. */
+  readonly emptyTexts?: readonly number[];
+}
+
+export interface Table {
+  readonly separator: string;
+  /** Those that are not empty, from the header on. */
+  readonly rows: Cells[];
+}
+
+interface Header extends Cells {
+  readonly separator: string;
+  readonly fields: number;
+  readonly isQuoted: boolean;
+}
+
+interface BrokenRow {
+  readonly place: string;
+  readonly problem: string;
+}
+
+export function tableIn(whole: string, names: FieldNames, { remarks, onParsed }: ReadOptions): Table | BrokenRow {
+  const [preamble = "", named] = PREAMBLE.exec(whole) ?? [];
+  const text = whole.slice(preamble.length);
+  const header = headerIn(text.slice(0, SEARCHED_CHARS), named === undefined ? SEPARATORS : [named], names);
+  const { separator } = header;
+  const padding = paddingOf(header);
+  if (padding.ltrim) remarks.assume("spaces beside separators are dropped, as in the header", `row ${header.number}`);
+  const rows: Cells[] = [];
+  const broken = eachRow(text, { delimiter: separator, ...padding }, (row, raw) => {
+    if (row.number < header.number) return remarks.assume("rows above the header are skipped", `row ${row.number}`);
+    onParsed(rows.length);
+    const mayHaveEmptyText = !header.isQuoted && raw.includes('""') && row.cells.includes("");
+    rows.push(mayHaveEmptyText ? { ...row, emptyTexts: emptyTextsIn(raw, separator) } : row);
+  });
+  return broken ?? { separator, rows };
+}
+
+function headerIn(start: string, separators: readonly string[], names: FieldNames): Header {
+  let best: Header = { number: 0, cells: [], separator: separators[0] ?? ",", fields: 0, isQuoted: false };
+  for (const separator of separators) {
+    let above = 0;
+    eachRow(start, { delimiter: separator, relax_quotes: true }, (row, raw) => {
+      if (above++ > RECORDS_TITLE_ROWS_MAX) return;
+      // After a space, quotes are still part of the cell.
+      const titles = row.cells.map((cell) => textIn(cell.replace(/^ +"(.*)" *$/, "$1")));
+      const fields = new Set(titles.flatMap((title) => names.find(title) ?? [])).size;
+      if (fields > best.fields || (fields === best.fields && row.number < best.number))
+        best = { ...row, separator, fields, isQuoted: /"\w+"/.test(raw) };
+    });
+  }
+  return best;
+}
+
+function paddingOf({ cells, separator }: Header): Pick<Options, "ltrim" | "rtrim"> {
+  const ltrim = separator !== "\t" && cells.length > 1 && cells.slice(1).every((cell) => cell.startsWith(" "));
+  return { ltrim, rtrim: ltrim && cells.some((cell) => /\S +$/.test(cell)) };
+}
+
+/** The parser's `cast` could tell, but makes it several times slower. */
+function emptyTextsIn(raw: string, separator: string): number[] {
+  const cells = raw.replace(/"[^"]*"/g, (quoted) => (quoted === '""' ? quoted : "x")).split(separator);
+  return cells.flatMap((cell, column) => (cell.trim() === '""' ? [column] : []));
+}
+
+/** Visits the rows that are not empty, up to the first that is no CSV. */
+function eachRow(text: string, options: Options, visit: (row: Cells, raw: string) => void): BrokenRow | undefined {
+  let number = 0;
+  const onRecord = (parsed: unknown): null => {
+    const { record: cells, raw } = parsed as { readonly record: string[]; readonly raw: string };
+    number++;
+    if (cells.some((cell) => cell.trim() !== "")) visit({ number, cells }, raw);
+    return null;
+  };
+  try {
+    const lineEnds = ["\r\n", "\n", "\r"];
+    parse(text, { ...options, record_delimiter: lineEnds, relax_column_count: true, raw: true, on_record: onRecord });
+    return undefined;
+  } catch (error) {
+    if (!(error instanceof CsvError)) throw error;
+    const what = error.code === "CSV_QUOTE_NOT_CLOSED" ? "a quote is never closed" : "a quote is within a cell";
+    return { place: `row ${number + 1}`, problem: `${what}: put the cell in quotes, and double each quote in it` };
+  }
+}

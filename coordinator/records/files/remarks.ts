@@ -1,0 +1,26 @@
+// Collects what an import tells its user before the first write, so that each is said once.
+import { truncate } from "../../../shared/text.ts";
+
+const DOUBTS_MAX = 100;
+const SHOWN_CHARS_MAX = 40;
+
+export class Remarks {
+  /** How the file is read, each with the fields or rows that it concerns. */
+  readonly assumptions = new Map<string, Set<string>>();
+  /** What may be a mistake, each with its first place. A terminal asks before it continues. */
+  readonly doubts = new Map<string, string>();
+
+  assume(assumption: string, subject: string): void {
+    const subjects = this.assumptions.get(assumption) ?? new Set();
+    this.assumptions.set(assumption, subjects.add(subject));
+  }
+
+  doubt(doubt: string, place: string): void {
+    if (!this.doubts.has(doubt) && this.doubts.size < DOUBTS_MAX) this.doubts.set(doubt, place);
+  }
+}
+
+/** A cell or a name of the file, for a message. */
+export function shown(text: string): string {
+  return JSON.stringify(truncate(text, SHOWN_CHARS_MAX));
+}
