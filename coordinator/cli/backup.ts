@@ -4,7 +4,7 @@
 // the application is stopped, and continues if that starts or ends meanwhile.
 import { existsSync } from "node:fs";
 import path from "node:path";
-import { findDefaultSeeds, overriddenVariable } from "../../shared/client/connection/default-cluster.ts";
+import { overriddenVariable } from "../../shared/client/connection/default-cluster.ts";
 import type { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
 import { isSharedWithUser } from "../../shared/client/connection/store-sessions.ts";
 import { isDamaged, KvError } from "../../shared/errors.ts";
@@ -16,7 +16,7 @@ import { describeFailure, UsageError } from "../shell/failure.ts";
 import { shownOn } from "../shell/io/output.ts";
 import { progressBar } from "../shell/io/progress-bar.ts";
 import { countOf, safeText } from "../shell/text.ts";
-import { candidateIn } from "./connect.ts";
+import { clusterFileOfStore } from "./connect.ts";
 import type { Flags } from "./flags.ts";
 import { checkTokens, sourceOf, withoutRepeats } from "./follow.ts";
 import { applicationOf } from "./up/embedded-store.ts";
@@ -105,29 +105,27 @@ async function copy(oneOff: OneOffBackup, source: Source, folder: string, warn: 
 }
 
 async function openSource(flags: Flags, folder: string, warn: (text: string) => void): Promise<Source> {
-  const file = flags.connect ? undefined : await clusterFileOfStore(flags);
+  const { connect, clusterFile, clusterFileGiven } = flags;
+  if (!connect && clusterFileGiven && !existsSync(clusterFile))
+    throw new UsageError(`there is no file ${clusterFile}`, { hint: "that of a store is <directory>/up/cluster.json" });
+  const file = await clusterFileOfStore(flags);
   if (file !== undefined) {
     const store = path.dirname(file);
     if (path.resolve(folder).startsWith(path.resolve(store, "..") + path.sep))
       warn(`${safeText(folder)} is inside the store's directory, and would be lost with it: use another disk`);
     const isStopped = (await applicationOf(store)) === undefined;
     if (isStopped || isSharedWithUser(store)) {
-      const ignored = flags.clusterFileGiven ? undefined : overriddenVariable(file);
+      const ignored = clusterFileGiven ? undefined : overriddenVariable(file);
       if (ignored !== undefined) warn(`${ignored}. To use the variable, add --connect "$HOLDFAST_CONNECT"`);
-      const { openForBackup } = await import("../embedded/for-backup.ts"); // a cluster needs no LMDB
-      return { ...(await openForBackup(store)), ...(isStopped && { stoppedDirectory: path.join(store, "..") }) };
+      const { openForCommand } = await import("../embedded/for-command.ts"); // a cluster needs no LMDB
+      return {
+        ...(await openForCommand(store, "backup")),
+        ...(isStopped && { stoppedDirectory: path.join(store, "..") }),
+      };
     }
   }
   const finder = await sourceOf(flags);
   return { finder, close: () => finder.close() };
-}
-
-/** Undefined unless the command can only mean a store of `open`, and `up` does not serve that. */
-async function clusterFileOfStore({ clusterFile, clusterFileGiven }: Flags): Promise<string | undefined> {
-  if (clusterFileGiven && !existsSync(clusterFile))
-    throw new UsageError(`there is no file ${clusterFile}`, { hint: "that of a store is <directory>/up/cluster.json" });
-  const [file, other] = clusterFileGiven ? [clusterFile] : findDefaultSeeds().files;
-  return file !== undefined && other === undefined && (await candidateIn(file))?.isStore === true ? file : undefined;
 }
 
 function summaryOf({ isFull, entries }: BackupProgress, folder: string, at: string): string {

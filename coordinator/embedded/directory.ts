@@ -37,8 +37,8 @@ import type { Home } from "./home.ts";
 import { removeSocket } from "../../shared/net/store-socket.ts";
 
 export const NODE_ID = "A" as NodeId;
-/** Beside the cluster file, with the pid of a `backup` that has the store open. */
-export const BACKUP_FILE = "backup";
+/** Beside the cluster file, with the name and pid of a command that has the store open. */
+export const COMMAND_FILE = "backup";
 /** The folder in which `restore --into` builds the store (restored-store.ts). */
 export const UNFINISHED_RESTORE = "unfinished-restore";
 
@@ -231,12 +231,19 @@ async function lockWithin(directory: string, waitMs: number): Promise<DirectoryL
   }
 }
 
+/** The command that has last opened the store, unless it has closed it. 0.8.0 records no name. */
+export function commandIn(store: string): { readonly name: string; readonly pid: unknown } {
+  const { command, pid } = fieldsInFile(path.join(store, COMMAND_FILE));
+  return { name: typeof command === "string" ? command : "backup", pid };
+}
+
 function openElsewhere(directory: string, error: DirectoryInUseError): KvError {
   if (error instanceof HeldElsewhereError) return new KvError("LOCKED", error.message);
   const pid = error.pid || recordedPid(storeDirectory(directory));
-  if (fieldsInFile(path.join(storeDirectory(directory), BACKUP_FILE))["pid"] === pid) {
+  const command = commandIn(storeDirectory(directory));
+  if (command.pid === pid) {
     const next = "Wait until it has ended, or pass { shared: true } to open()";
-    return new KvError("LOCKED", `\`holdfast backup\` (pid ${pid}) has opened ${directory}. ${next}`, { pid });
+    return new KvError("LOCKED", `\`holdfast ${command.name}\` (pid ${pid}) has opened ${directory}. ${next}`, { pid });
   }
   const other = pid === "" ? "another process" : `another process (pid ${pid})`;
   const who = pid === String(process.pid) ? "another thread or call of this process, or another container," : other;

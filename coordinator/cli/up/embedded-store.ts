@@ -58,7 +58,9 @@ export async function unreachableStoreText(store: string, hasPort: boolean): Pro
   const text = `the store in ${safeText(store)} is embedded in ${who ?? "an application"}`;
   if (who === undefined) return `${text} that is not running; start it, or serve the store with ./runtime up`;
   if (hasPort) return `${text}; if that is starting, ending or busy, try again`;
-  return `${text} that has no port open; pass one or { shared: true } to its open(), or end it and type ./runtime up`;
+  const directory = path.dirname(store);
+  const line = `open(${JSON.stringify(path.isAbsolute(directory) || directory.startsWith(".") ? directory : `./${directory}`)}, { shared: true })`;
+  return `${text} that has no port open; change its line to \`${line}\` and restart it, or end it and type ./runtime up`;
 }
 
 /**

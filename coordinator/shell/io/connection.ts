@@ -176,7 +176,7 @@ export class CoordinatorConnection {
       return session;
     } catch (error) {
       if (error instanceof KvError && error.code !== "NODE_UNREACHABLE") throw error;
-      throw new KvError("NO_LEADER", messageOf(error));
+      throw new KvError("NO_LEADER", messageOf(error), error instanceof KvError ? error.details : {});
     }
   }
 

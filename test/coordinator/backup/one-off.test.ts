@@ -6,7 +6,7 @@ import { ClusterApplications } from "../../../coordinator/backup/applications.ts
 import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
 import { OneOffBackup } from "../../../coordinator/backup/one-off.ts";
 import * as directories from "../../../coordinator/cli/data-directories.ts";
-import { openForBackup } from "../../../coordinator/embedded/for-backup.ts";
+import { openForCommand } from "../../../coordinator/embedded/for-command.ts";
 import * as newStores from "../../../coordinator/embedded/restored-store.ts";
 import { finderAt } from "../../../shared/client/connection/discovery.ts";
 import type { LeaderFinder } from "../../../shared/client/connection/leader-finder.ts";
@@ -87,7 +87,7 @@ test("a backup that holds a store is named by LOCKED, and ends at the first erro
   const kv = await opened();
   await kv.put("apple", "1");
   await kv.close();
-  const { finder, close } = await openForBackup(path.join(data, "up"));
+  const { finder, close } = await openForCommand(path.join(data, "up"), "backup");
   try {
     await expect(opened(data, { timeoutMs: 1 })).rejects.toThrow("`holdfast backup` (pid");
     const sink = Object.assign(newSink(), { write: () => Promise.reject(new Error("no space left")) });
