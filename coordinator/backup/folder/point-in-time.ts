@@ -8,7 +8,7 @@ import type { Snapshot, SavedEntry } from "../snapshot.ts";
 import { UsageError } from "../../../shared/usage-error.ts";
 import { readApplications } from "./applications-file.ts";
 import { type Chain, timeOf, verifyChain } from "./chain.ts";
-import type { Change } from "./format.ts";
+import type { BackupFile, Change } from "./format.ts";
 import { highestEpochIn } from "./highest-epoch.ts";
 import { FolderReader, isSystemError } from "./reader.ts";
 import { changesIn } from "./verify-file.ts";
@@ -24,18 +24,27 @@ const ATTEMPTS_MAX = 5;
  */
 export async function stateAt(folder: string | FolderReader, at: number, now: number): Promise<Snapshot> {
   const reader = typeof folder === "string" ? new FolderReader(folder) : folder;
+  return await despiteRetention(reader, async (files) => {
+    const chain = await verifyChain(reader, files, at);
+    const gapMs = Math.max(0, (at === Infinity ? now : at) - timeOf(chain.end));
+    const { applicationsAt, ...content } = await contentOf(reader, chain, now);
+    const applications: Snapshot["applications"] = () => readApplications(reader, applicationsAt);
+    const highestEpoch: Snapshot["highestEpoch"] = () => highestEpochIn(reader, chain.end.mark);
+    return { mark: chain.end.mark, gapMs, isLast: chain.endsEarly, ...content, applications, highestEpoch };
+  });
+}
+
+/** Reads again if retention has replaced files since they were listed. @throws UsageError */
+export async function despiteRetention<Result>(
+  reader: FolderReader,
+  read: (files: readonly BackupFile[]) => Promise<Result>,
+): Promise<Result> {
   let files = await reader.files();
   for (let attempt = 1; ; attempt++) {
     try {
-      const chain = await verifyChain(reader, files, at);
-      const gapMs = Math.max(0, (at === Infinity ? now : at) - timeOf(chain.end));
-      const { applicationsAt, ...content } = await contentOf(reader, chain, now);
-      const applications: Snapshot["applications"] = () => readApplications(reader, applicationsAt);
-      const highestEpoch: Snapshot["highestEpoch"] = () => highestEpochIn(reader, chain.end.mark);
-      return { mark: chain.end.mark, gapMs, isLast: chain.endsEarly, ...content, applications, highestEpoch };
+      return await read(files);
     } catch (error) {
       if (!isSystemError(error) && !(error instanceof UsageError)) throw error;
-      // Retention may have replaced files since they were listed.
       const listed = JSON.stringify(files);
       files = await reader.files();
       if (attempt < ATTEMPTS_MAX && JSON.stringify(files) !== listed) continue;

@@ -163,6 +163,14 @@ export async function* changesIn(
   reader: FolderReader,
   verified: Pick<VerifiedFile, "file" | "blocks">,
 ): AsyncGenerator<readonly Change[]> {
+  for await (const lines of linesIn(reader, verified)) yield lines.filter((line) => "key" in line);
+}
+
+/** Like `changesIn`, with the marks in their places. */
+export async function* linesIn(
+  reader: FolderReader,
+  verified: Pick<VerifiedFile, "file" | "blocks">,
+): AsyncGenerator<readonly (Change | Mark)[]> {
   const { file, blocks } = verified;
   const hash = createHash("sha256");
   const decoder = new StringDecoder("utf8");
@@ -174,16 +182,16 @@ export async function* changesIn(
     const lines = decoder.write(bytes).split("\n");
     lines[0] = rest + lines[0];
     rest = lines.pop() ?? "";
-    const changes: Change[] = [];
+    const batch: (Change | Mark)[] = [];
     for (const line of lines) {
       number++;
-      if (line.startsWith(MARK_START) && parseMark(line)) continue;
-      const change = parseChange(line);
-      if (!change) throw damaged(file, `line ${number} is not an entry`);
-      changes.push(change);
+      const mark = line.startsWith(MARK_START) ? parseMark(line)?.mark : undefined;
+      const parsed = mark ?? parseChange(line);
+      if (!parsed) throw damaged(file, `line ${number} is not an entry`);
+      batch.push(parsed);
     }
     if (rest.length > IMPORT_LINE_BYTES_MAX) throw damaged(file, `line ${number + 1} is too long`);
-    yield changes;
+    yield batch;
   }
 }
 
