@@ -31,6 +31,7 @@ import { quotedKey } from "../../shared/text.ts";
 import { Conflicts } from "./conflicts.ts";
 import { currentIndexes } from "./definitions.ts";
 import { definitionIn } from "./keys.ts";
+import { findTenants, type FoundTenants, type TenantSearch } from "./tenants.ts";
 import { fitsNumber } from "./typed-json.ts";
 
 export type PlainRecord = Fields & { readonly id: string };
@@ -154,6 +155,23 @@ export class StoredCollection {
       (await this.where(index, selection.values ?? {})) as never,
       this.limits,
     );
+  }
+
+  /** Whether this tenant has any, valid or not. */
+  async hasRecords(): Promise<boolean> {
+    return (await firstEntries(this.#client, { prefix: recordPrefix(this.#scope), ...this.limits }, 1)).length > 0;
+  }
+
+  tenants(search: TenantSearch): Promise<FoundTenants> {
+    return findTenants(this.#store, { ...search, ...this.limits });
+  }
+
+  /** Unlike `put`, it also replaces a damaged record. */
+  async replace(record: PlainRecord, expiresAt: Date | undefined): Promise<void> {
+    await this.#client.transaction(async (tx) => {
+      await this.records.delete(record.id, { tx });
+      await this.records.put(record, { tx, expiresAt });
+    }, this.limits);
   }
 
   /** The valid records of this tenant, or of all tenants if it has none. */

@@ -12,6 +12,8 @@ import fs from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { connect, type KvClient } from "../../shared/client/client.ts";
+import { createCollection } from "../../shared/client/collections/collection.ts";
+import { ANY } from "../shared/client/collections/users.ts";
 import { HAS_PACKAGES, PACKAGES } from "../clients/packages.ts";
 import { madePatient, PATIENT } from "../support/patient.ts";
 import { freePort } from "../support/ports.ts";
@@ -88,10 +90,19 @@ test.for(chapters())("the $chapter examples work, and print what they say", asyn
 });
 
 test.skipIf(!has("jq"))("the backup commands verify a backup, go back in time and undo a delete", async () => {
-  const [backup, into = "", follow, status, verify, dryRun, restore, undo] = terminal.commandsOf("docs/backup.md", 8);
+  const [backup, into = "", follow, status, verify, dryRun, restore, one, undo] = terminal.commandsOf(
+    "docs/backup.md",
+    9,
+  );
   await using kv = await connectToCluster();
   for (const key of ["order:17", "order:18"]) await kv.put(key, "paid");
+  const users = createCollection(kv.prefix("undo/"), "users", { schema: ANY });
+  await users.prepare();
+  await users.insert({ id: "17" });
   expect(await terminal.shell(backup)).toContain("Wrote a full backup");
+  await users.delete("17");
+  await terminal.shell(`${one} --prefix undo/`);
+  expect(await users.get("17")).toEqual({ id: "17" });
   expect(await terminal.shell(into.replace("./data", "./restored 2>&1"))).toContain("It is a new store");
   {
     await using _follower = terminal.start(follow);

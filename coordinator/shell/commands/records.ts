@@ -35,8 +35,16 @@ const ACTIONS: Readonly<Record<RecordAction, ActionSpec>> = {
     options: ["limit", "after", "reverse"],
   },
   count: { usage: "[index] [field=value…]", help: "the number of records", words: [0, Infinity] },
+  tenants: { usage: "", help: "those that have records", words: [0, 0], coversAllTenants: true },
   update: { usage: "<id> '<json>'", help: "replace these fields", words: [2, 2], ...WRITES },
   delete: { usage: "<id>", help: "also a damaged record", words: [1, 1], ...WRITES },
+  restore: {
+    usage: "<id> --from <folder>",
+    help: "one record, from a backup",
+    words: [1, 1],
+    options: ["from", "at", YES.name],
+    writes: true,
+  },
   check: { usage: "", help: "compare the records with the indexes", words: [0, 0] },
   repair: { usage: "", help: "mend the indexes", words: [0, 0], ...WRITES },
   "drop-index": {
@@ -65,7 +73,9 @@ export const RECORDS: CommandSpec = {
     { name: "after", value: "cursor", help: "list the next page" },
     { name: "reverse", help: "list in descending order" },
     { name: "force", help: "let export replace its file" },
-    { ...YES, help: "do not ask; a script needs it to change a field's type" },
+    { name: "from", value: "folder", help: "the backup from which to restore" },
+    { name: "at", value: "time", help: "as for restore; default: the last mark with the record" },
+    { ...YES, help: "do not ask, as before a change of type or a replacement" },
   ],
   help: "read and change the records of a collection",
   details: [
@@ -114,6 +124,8 @@ function requestOf(args: Arguments): RecordsRequest {
     // In a script, an unset variable makes the next option the value.
     if (/^--[a-z]+$/.test(value)) throw new UsageError(`--${option} needs a value`);
   }
+  if (action === "restore" && !args.options["from"])
+    throw new UsageError("the backup's folder is missing", { hint: `usage: records <name> ${usageOf(action)}` });
   return { name, action, words, args };
 }
 

@@ -141,13 +141,13 @@ export async function* bytesIn(input: Readable): AsyncGenerator<Uint8Array> {
 }
 
 /** Expands `~`, as Unix shells do. */
-function withHome(file: string): string {
+export function withHome(file: string): string {
   const isInHome = file === "~" || ["~/", `~${path.sep}`].includes(file.slice(0, 2));
   return isInHome ? homedir() + file.slice(1) : file;
 }
 
 const FILE_AT_END =
-  /(?:^\s*(?:records\s+\S+\s+)?(?:import|export|restore|verify|compact)|\s--(?:file|into))\s+(?!--)(\S*)$/;
+  /(?:^\s*(?:(?:records\s+\S+\s+)?(?:import|export)|restore|verify|compact)|\s--(?:file|into|from))\s+(?!--)(\S*)$/;
 
 /** Completes a file name. Undefined if none belongs at the end of this line. */
 export async function completeFile(line: string): Promise<Completion | undefined> {

@@ -47,7 +47,7 @@ test("get, find, list and count read one tenant", async () => {
     ["list age age=30 --reverse", ndjson([BOB, ANN])],
     ["--tenant 'a b'", ndjson([{ ...ANN, age: 5 }])],
     ["count", "2\n"],
-    ["count age age=5", "0\n"],
+    ["count age age=30 --tenant 'a b'", "0\n"],
     ["count email email=ann@example.org", "1\n"],
   ])
     expect(await run(`records users ${words}`), words).toEqual({ status: 0, output, errors: "" });
@@ -133,6 +133,18 @@ test.for([
     errors: expect.stringContaining(text) as string,
   });
   expect(await stored()).toEqual(records);
+});
+
+test.for([
+  ["auth.user", true],
+  ["test_auth.user", true],
+  ["oauth.user", false],
+] as const)("a delete in %s warns that nothing cascades: %s", async ([name, warns]) => {
+  const records = createCollection(kv, name, DECLARED);
+  await records.prepare();
+  await records.insert(ANN);
+  const { status, output, errors } = await run(`records ${name} delete 1`);
+  expect([status, output, errors.includes("Warning: Nothing cascades")]).toEqual([0, 'Deleted "1".\n', warns]);
 });
 
 test("a terminal gets a table and a question, and a script needs --yes", async () => {

@@ -2,6 +2,7 @@
 // fail to read needs the user's consent.
 import { type Fields, fieldsIn } from "../../../../shared/json.ts";
 import { quotedKey } from "../../../../shared/text.ts";
+import { cascadeWarning } from "../../../records/cascades.ts";
 import { changeText, type RiskyChange, riskyChanges, typeOf } from "../../../records/json-types.ts";
 import { parseFields } from "../../../records/typed-json.ts";
 import type { Reply } from "../../command.ts";
@@ -37,10 +38,12 @@ export async function deleteRecord(action: Action): Promise<Reply> {
   beginWrite(action, id);
   const { found } = await action.collection.records.delete(id, action.collection.limits);
   if (!found) throw noRecord(action.target, quotedKey(id));
+  const warning = cascadeWarning(action.target.name);
+  if (warning !== undefined) action.context.warn(`Warning: ${warning}`);
   return { lines: [escaped(`Deleted ${quotedKey(id)}.`)], json: { status: "ok", id } };
 }
 
-function beginWrite({ context, target }: Action, id: string): void {
+export function beginWrite({ context, target }: Action, id: string): void {
   context.reached({ writes: true, report: { text: `Check with ${commandFor(target, "get", id)}.` } });
 }
 

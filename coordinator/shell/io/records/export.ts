@@ -8,6 +8,7 @@ import { throwIfCancelled, UsageError } from "../../failure.ts";
 import { countOf, escaped, safeText, truncate } from "../../text.ts";
 import type { Action } from "./action.ts";
 import { learnShape } from "./sample.ts";
+import { mentionTenants } from "./tenants.ts";
 
 /** A page becomes one string, and a record can have a MiB. */
 const PAGE_RECORDS = 250;
@@ -40,6 +41,7 @@ export async function exportRecords(action: Action): Promise<Reply> {
   await context.files.write(file, texts(), { replace: "force" in args.options });
   const fields = escaped(truncate([...inexact].join(", "), 200));
   if (inexact.size > 0) context.warn(`Warning: CSV cannot hold each value of ${fields} exactly. JSON can.`);
+  if (records === 0) await mentionTenants(action);
   const done = `Exported ${countOf(records, "record")} to ${isOutput ? "standard output" : safeText(file)}.`;
   return {
     lines: isOutput ? [] : [done],

@@ -10,6 +10,7 @@ import { numberOption } from "../../parse.ts";
 import { escaped, jsonText } from "../../text.ts";
 import { type Action, commandFor, type Target } from "./action.ts";
 import { recordTable } from "./table.ts";
+import { mentionTenants } from "./tenants.ts";
 
 export async function get({ context, target, collection, words: [id = ""] }: Action): Promise<Reply> {
   const record = await collection.records.get(id, collection.limits);
@@ -37,6 +38,7 @@ export async function list(action: Action): Promise<Reply> {
     reverse: "reverse" in args.options,
   });
   const json = { status: "ok", items, next };
+  if (items.length === 0 && !("after" in args.options)) await mentionTenants(action);
   if (items.length === 0) return { lines: [], notes: ["No records."], json };
   const notes = next === undefined ? [] : [`For the next page, add \`--after ${escaped(shellWord(next))}\``];
   return { lines: context.isTerminal ? recordTable(items, context) : items.map(jsonText), notes, json };
@@ -44,6 +46,7 @@ export async function list(action: Action): Promise<Reply> {
 
 export async function count(action: Action): Promise<Reply> {
   const counted = await action.collection.count(selectionOf(action));
+  if (counted === 0) await mentionTenants(action);
   return { lines: [String(counted)], json: { status: "ok", count: counted } };
 }
 

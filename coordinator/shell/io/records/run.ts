@@ -19,15 +19,19 @@ import { dropIndex } from "./drop-index.ts";
 import { exportRecords } from "./export.ts";
 import { importRecords } from "./import.ts";
 import { count, find, get, list } from "./read.ts";
+import { restoreRecord } from "./restore.ts";
 import { cut } from "./table.ts";
+import { listTenants, mentionTenants } from "./tenants.ts";
 
 const ACTIONS: Readonly<Record<RecordAction, (action: Action) => Promise<Reply>>> = {
   get,
   find,
   list,
   count,
+  tenants: listTenants,
   update,
   delete: deleteRecord,
+  restore: restoreRecord,
   check: (action) => audit(action, "check"),
   repair: (action) => audit(action, "repair"),
   "drop-index": dropIndex,
@@ -50,7 +54,9 @@ export async function runRecords(
   let invalid = 0;
   const collection = await openCollection(kv, name, { prefix, tenant, onInvalid: () => invalid++, ...limits });
   if (!collection) throw await noDefinition(kv, target, limits);
-  const reply = await ACTIONS[action]({ context, target, collection, words, args }).catch((error: unknown) => {
+  const call = { context, target, collection, words, args };
+  const reply = await ACTIONS[action](call).catch(async (error: unknown) => {
+    if (error instanceof KvError && error.code === "NOT_FOUND") await mentionTenants(call);
     throw collection.explained(error);
   });
   if (invalid === 0) return reply;
