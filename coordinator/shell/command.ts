@@ -181,6 +181,14 @@ export interface OpenBackup {
   close(): Promise<void>;
 }
 
+/** The collections that a restore of a prefix changes. */
+export interface ChangedCollections {
+  /** @param key One that the restore would write or delete. */
+  note(key: string): void;
+  /** Names them on standard error, and may ask at a terminal. @throws KvError CANCELLED */
+  announce(context: ShellContext, isDryRun: boolean): Promise<void>;
+}
+
 /** In a single command, `-` means standard input or output. */
 export interface ShellFiles {
   /**
@@ -313,6 +321,7 @@ export interface ShellContext {
    * whole, so the command's writes cause no warning about their indexes.
    */
   replacedPrefix(prefix: string): void;
+  changedCollections(state: Snapshot, prefix: string): ChangedCollections;
   /** Prints to standard error at once, also with `--json`. */
   warn(text: string): void;
   /** Retries idempotent work across a failover. @param work Gets the attempt number, from 1. */

@@ -7,7 +7,7 @@ import { parseCoordinatorRequest } from "../../../shared/protocol/parse-client-r
 import { valueBytes } from "../../../shared/model/record.ts";
 import { FOLLOW_KEY, isCheckpoint } from "../../backup/checkpoint.ts";
 import type { SavedEntry, Snapshot } from "../../backup/snapshot.ts";
-import type { ShellContext } from "../command.ts";
+import type { ChangedCollections, ShellContext } from "../command.ts";
 import { pagesPastDamage } from "./restore-damage.ts";
 import { throwIfCancelled, UsageError } from "../failure.ts";
 import { countOf, safeKey, truncate } from "../text.ts";
@@ -34,6 +34,7 @@ export interface RestorePlan {
   /** Writes that replace a value. */
   readonly overwrites: number;
   readonly unchanged: number;
+  readonly collections: ChangedCollections;
   /** Reads the files again. */
   entriesToWrite(): AsyncGenerator<SavedEntry, void>;
 }
@@ -48,6 +49,12 @@ export async function planRestore(context: ShellContext, state: Snapshot, scope:
     { count: 0, keys: [] },
     { count: 0, keys: [] },
   ];
+  const collections = context.changedCollections(state, prefix);
+  const add = (sample: KeySample, key: string): void => {
+    sample.count++;
+    if (sample.keys.length < NAMED_KEYS_MAX) sample.keys.push(key);
+    collections.note(key);
+  };
   let compared = 0;
   let inBoth = 0;
   let isCopy = false;
@@ -87,6 +94,7 @@ export async function planRestore(context: ShellContext, state: Snapshot, scope:
     deletes,
     overwrites: inBoth - unchanged,
     unchanged,
+    collections,
     entriesToWrite: async function* () {
       if (writes.count === 0) return;
       for await (const entry of state.entries()) if (isInScope(entry) && needsWrite(entry)) yield entry;
@@ -97,11 +105,6 @@ export async function planRestore(context: ShellContext, state: Snapshot, scope:
 export async function isOtherCluster(context: ShellContext, { mark }: Snapshot): Promise<boolean> {
   const { cluster } = await context.call<"status">({ op: "status" });
   return cluster !== null && parseCursor(mark.cursor)?.cluster !== cursorCluster(cluster);
-}
-
-function add(sample: KeySample, key: string): void {
-  sample.count++;
-  if (sample.keys.length < NAMED_KEYS_MAX) sample.keys.push(key);
 }
 
 /** @param hint For a value that is too large. @throws UsageError */
