@@ -94,6 +94,36 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, { timeout: 180_000 }, () => {
     expect(await page.locator("#records").isVisible()).toBe(false);
   });
 
+  test("an empty table links to the tenants, and the form suggests those of its collection", async () => {
+    const { kv, users, url } = await store(0);
+    await addUsers(kv, 1, { name: "plain" });
+    for (const id of ["acme", "<b> & c"]) await users.tenant(id).insert({ id, email: "a", city: "Oslo", age: 1 });
+    await visit(`${url}#records?collection=users`);
+    await shows("These tenants have records");
+    const suggestions = page.locator(`#${await page.getByLabel("Tenant").getAttribute("list")} option`);
+    expect(await suggestions.count()).toBe(2);
+    expect(await accessibilityComplaints(page)).toEqual([]);
+    await page.getByRole("link", { name: "<b> & c" }).click();
+    await soon(async () => expect(await ids()).toEqual(["<b> & c"]));
+    await page.getByRole("link", { name: "plain" }).click();
+    await soon(async () => expect([await ids(), await suggestions.count()]).toEqual([["u0"], 0]));
+  });
+
+  test("the table and the key browser warn before they delete a record of Better Auth", async () => {
+    const { kv, url } = await store(0);
+    await addUsers(kv, 1, { name: "auth.user" });
+    await visit(`${url}#records?collection=auth.user`);
+    await click("u0");
+    await click("Delete…");
+    await shows("Nothing cascades");
+    await click("Back");
+    await click("Close");
+    await page.getByRole("link", { name: "Keys" }).click();
+    await openKey("auth.user::record:u0");
+    await click("Delete…");
+    await shows("Nothing cascades");
+  });
+
   test("the keyboard alone finds, corrects and deletes a record", async () => {
     const { users, url } = await store(3);
     await visit(`${url}#records?collection=users`);

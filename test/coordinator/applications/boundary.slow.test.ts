@@ -173,6 +173,7 @@ describe.for([true, false])("with an admin token: %s", (hasAdminToken) => {
         "usage",
         "console /",
         "consoleCollections",
+        "consoleTenants",
         "consoleRecords",
         "consoleRecord",
         "consoleEditRecord",

@@ -11,6 +11,7 @@ import { badRequest, KvError } from "../../../../shared/errors.ts";
 import { type Fields, fieldsIn } from "../../../../shared/json.ts";
 import { withProgramNames } from "../../../../shared/process/command-line.ts";
 import { quotedKey, shellWord } from "../../../../shared/text.ts";
+import { cascadeWarning } from "../../../records/cascades.ts";
 import { changeText, riskyChanges } from "../../../records/json-types.ts";
 import { type CollectionKey, collectionKeyOf } from "../../../records/keys.ts";
 import { openCollection, type StoredCollection } from "../../../records/stored-collection.ts";
@@ -47,7 +48,10 @@ export async function describeKey(kv: KvClient, key: string, limits: CommitOptio
   const owner = await ownerOf(kv, key, limits);
   if (!owner) return {};
   const { at, collection } = owner;
-  const details = at.kind === "record" ? await collection.read(at.id) : { repair: repairCommand(at) };
+  const details =
+    at.kind === "record"
+      ? { ...(await collection.read(at.id)), deleteWarning: cascadeWarning(at.name) }
+      : { repair: repairCommand(at) };
   return { ...at, collection: at.prefix + at.name, ...details };
 }
 

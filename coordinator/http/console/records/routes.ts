@@ -50,7 +50,7 @@ type Handle = (request: FastifyRequest, kv: KvClient, limits: CommitOptions) => 
 type RecordRoute = Omit<Route, "handle" | "answers"> & { readonly handle: Handle };
 
 export function recordRoutes(backend: Backend, clients: LibraryClients, budget: MemoryBudget): Route[] {
-  return [searchRoute(backend), pageRoute(), readRoute(), editRoute(budget)].map((route) => ({
+  return [searchRoute(backend), tenantsRoute(), pageRoute(), readRoute(), editRoute(budget)].map((route) => ({
     ...route,
     forApps: true,
     answers: { 200: { description: "for the console's page" } },
@@ -77,6 +77,23 @@ function searchRoute(backend: Backend): RecordRoute {
       const { prefix = "" } = request.query as { readonly prefix?: string };
       const { searchCollections } = await import("./search.ts");
       return await searchCollections(kv, backend.for(request), { prefix, isOperator: !appOf(request) }, limits);
+    },
+  };
+}
+
+function tenantsRoute(): RecordRoute {
+  const turns = new Turns(CONCURRENT_PAGES_MAX);
+  return {
+    method: "GET",
+    path: "/console/tenants",
+    name: "consoleTenants",
+    summary: "Tenants of a collection",
+    query: { collection: NAME },
+    handle: async ({ query }, kv, limits) => {
+      const { collection = "" } = query as { readonly collection?: string };
+      const { offeredTenants } = await import("./tenants.ts");
+      const patience = { deadlineAtMs: Infinity, outageMs: Infinity, signal: limits.signal };
+      return await turns.run(patience, () => offeredTenants(kv, collection, limits));
     },
   };
 }

@@ -42,10 +42,11 @@ const title = (text) => el("h2", { id: "dialog-title" }, text);
 const leave = (close, text = "Close") => el("button", { onclick: () => close() }, text);
 
 /** Returns whether the user agreed. */
-export async function confirm({ title: heading, text, action, dangerous }) {
+export async function confirm({ title: heading, text, warning = "", action, dangerous }) {
   const answer = await show((close) => [
     title(heading),
     el("p", text),
+    ...(warning ? [el("p.banner", warning)] : []),
     el(
       "div.buttons",
       leave(close, "Back"),

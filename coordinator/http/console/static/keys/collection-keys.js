@@ -20,6 +20,11 @@ export async function collectionNote(key) {
   return el("p.muted.small", `This is ${KINDS[kind]} of the collection `, el("a", { href }, keyText(collection)), ".");
 }
 
+/** What the delete of a record leaves behind, if anything. Never rejects. */
+export async function deleteWarningOf(key) {
+  return (await ownerOf(key).catch(() => ({}))).deleteWarning;
+}
+
 /**
  * Runs a put, a delete or an expire. Returns what to show, or undefined if the user has declined.
  * @param shown The value on which it is based. Undefined if the key had none.

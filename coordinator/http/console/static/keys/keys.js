@@ -3,7 +3,7 @@
 
 import { call, getByPath, run, wordsOf } from "../api.js";
 import { byId, bytes, duration, el, keyText, put, table } from "../format.js";
-import { collectionNote, writeKey } from "./collection-keys.js";
+import { collectionNote, deleteWarningOf, writeKey } from "./collection-keys.js";
 import { jsonOf } from "./json.js";
 import { withLineEnds } from "./line-ends.js";
 import { highlight, highlightedKey, keep, startList } from "./key-list.js";
@@ -140,6 +140,7 @@ function show({ key, value, version, stale, ttlMs }, { replicas, note }, message
     const sure = await confirm({
       title: "Delete this key?",
       text: `${keyText(key)} is deleted if its version is still ${version}.`,
+      warning: await deleteWarningOf(key),
       action: "Delete",
       dangerous: true,
     });

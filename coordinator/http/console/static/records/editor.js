@@ -20,6 +20,8 @@ export function editRecord(key) {
 class Editor {
   #key;
   #id = "";
+  /** @type {string | undefined} */
+  #deleteWarning;
   /** The stored text on which the edit is based. */
   #before = "";
   /** @type {string | null | undefined} What the last conflict has shown. Null: it was deleted. */
@@ -71,9 +73,10 @@ class Editor {
   /** Never rejects. */
   async read() {
     try {
-      const { collection, tenant, id, text, expiresAt } = await describeKey(this.#key);
+      const { collection, tenant, id, text, expiresAt, deleteWarning } = await describeKey(this.#key);
       if (text === undefined) throw new Error("This record no longer exists.");
       this.#id = keyText(id);
+      this.#deleteWarning = deleteWarning;
       this.#before = text;
       const expiry = expiresAt && `expires ${new Date(expiresAt).toLocaleString("en-GB")}`;
       const facts = [keyText(collection), tenant && `tenant ${keyText(tenant)}`, expiry];
@@ -116,8 +119,16 @@ class Editor {
   }
 
   async #remove() {
-    const text = `${this.#id} and its index entries are deleted. This cannot be undone.`;
-    if (await confirm({ title: "Delete this record?", text, action: "Delete", dangerous: true }))
+    const text = `${this.#id} and its index entries are deleted. Only a backup can bring it back.`;
+    if (
+      await confirm({
+        title: "Delete this record?",
+        text,
+        warning: this.#deleteWarning,
+        action: "Delete",
+        dangerous: true,
+      })
+    )
       await this.#send(() => null, "Deleted");
   }
 

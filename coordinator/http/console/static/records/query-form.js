@@ -1,5 +1,6 @@
 // The form above the table: an index, a value for each of its `by` fields, an order and a tenant.
 import { el } from "../format.js";
+import { tenantSuggestions } from "./tenants.js";
 
 /**
  * @typedef {import("./place.js").Place} Place
@@ -28,6 +29,7 @@ export function queryForm(place, indexes, go) {
     el("option", { selected: place.reverse }, "Descending"),
   );
   const tenant = textInput("records-tenant", place.tenant, "none");
+  tenant.setAttribute("list", tenantSuggestions.id);
   const typed = () => ({
     collection: place.collection,
     tenant: tenant.value,

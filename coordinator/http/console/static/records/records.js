@@ -7,6 +7,7 @@ import { editRecord } from "./editor.js";
 import { currentPlace, linkTo } from "./place.js";
 import { queryForm } from "./query-form.js";
 import { recordsTable } from "./table.js";
+import { findTenants, tenantLinks, tenantSuggestions } from "./tenants.js";
 
 const title = el("h2", { id: "records-title" });
 const total = el("span.muted", { id: "records-total" });
@@ -30,6 +31,8 @@ let indexes = [];
 let attempt = 0;
 /** The place whose total was requested. The nodes walk its keys for that. */
 let counted;
+/** The collection whose tenants the form suggests. */
+let suggested;
 
 byId("records").append(
   collectionsPanel,
@@ -37,6 +40,7 @@ byId("records").append(
     "div.records-main",
     el("div.records-head", title, total, news),
     query,
+    tenantSuggestions,
     content,
     el("div.records-foot", range, el("div.actions", previous, next)),
   ),
@@ -111,8 +115,10 @@ function showPage(page) {
     showForm();
   }
   const index = indexes.find(({ name }) => name === place.index);
-  if (index && index.by.length !== place.values.length) return showNote(`Type a value for ${index.by.join(" and ")}.`);
+  const lacksValues = index !== undefined && index.by.length !== place.values.length;
   const { skipped } = starts[starts.length - 1];
+  void offerTenants(!lacksValues && skipped + page.rows.length === 0);
+  if (lacksValues) return showNote(`Type a value for ${index.by.join(" and ")}.`);
   following = { after: page.next, skipped: skipped + page.rows.length };
   if (page.rows.length === 0) showNote(emptyNote(skipped));
   else {
@@ -129,8 +135,16 @@ function showPage(page) {
 
 function emptyNote(skipped) {
   if (skipped > 0) return "No more records.";
-  const none = place.index === "" ? "No records." : "No record matches.";
-  return place.tenant === "" ? `${none} If the collection has tenants, type one.` : none;
+  return place.index === "" ? "No records." : "No record matches.";
+}
+
+/** The table does not wait for them. An empty one searches again, because a tenant may be new. */
+async function offerTenants(isEmpty) {
+  if (!isEmpty && suggested === place.collection) return;
+  const own = attempt;
+  suggested = place.collection;
+  const links = tenantLinks(place, await findTenants(suggested));
+  if (links && isEmpty && own === attempt) content.append(links);
 }
 
 /** Counting takes longer than a page, so the table neither waits for it nor needs it. */
