@@ -54,6 +54,9 @@ export interface Sink {
 /** @param error If the problem has interrupted the change stream. */
 type Report = (text: string, error?: Error) => void;
 
+/** What the sink writes to, for the advice in an error. */
+type Target = "folder" | "cluster";
+
 export interface FollowProgress {
   readonly changes: number;
   /** Whether the full sync has finished. */
@@ -64,6 +67,7 @@ export class Follower {
   readonly #finder: LeaderFinder;
   readonly #applications: ClusterApplications;
   readonly #sink: Sink;
+  readonly #target: Target;
   readonly #name: string;
   readonly #report: Report;
   #changes = 0;
@@ -73,7 +77,8 @@ export class Follower {
   #unmarked: ReachedCursor | undefined;
 
   /** @param name For `status`, unless the sink has one. @param report Gets transient problems. */
-  constructor(finder: LeaderFinder, sink: Sink, name: string, report: Report) {
+  constructor(finder: LeaderFinder, sink: Sink, name: string, report: Report, target: Target = "folder") {
+    this.#target = target;
     this.#finder = finder;
     this.#applications = new ClusterApplications(finder);
     this.#sink = sink;
@@ -146,7 +151,7 @@ export class Follower {
           // back to its last mark.
           if (isPastCursor && this.#isSynced && isTransient(error)) end(error);
           else if (willRetry) this.#report(error.message, error);
-          else end(error.code === "BAD_REQUEST" && since !== undefined ? ofAnotherCluster() : error);
+          else end(error.code === "BAD_REQUEST" && since !== undefined ? ofAnotherCluster(this.#target) : error);
         },
       });
       signal.addEventListener("abort", stop, { once: true });
@@ -196,7 +201,7 @@ function mayRecover(error: unknown): boolean {
   return !(error instanceof KvError) || isTransient(error);
 }
 
-function ofAnotherCluster(): KvError {
+function ofAnotherCluster(target: Target): KvError {
   const cause = "the target is a copy of another cluster or store, such as one that a restore has replaced";
-  return new KvError("BAD_REQUEST", `${cause}: use another folder, or for follow --to an empty cluster`);
+  return new KvError("BAD_REQUEST", `${cause}: use ${target === "folder" ? "another folder" : "an empty cluster"}`);
 }

@@ -37,7 +37,7 @@ test("a backup under load has every earlier payment and the right total, and lea
   expect(await holdfast(`restore backups --at now ${unused}`, 3)).toContain("--into");
   expect(await holdfast("restore backups --into data")).toContain("its backups need a new folder");
   expect(await audit("data")).toContain("before");
-  expect(await holdfast("backup backups", 2)).toContain("use another folder");
+  expect(await holdfast("backup backups", 2)).toMatch(/use another folder$/m);
 });
 
 test("a stopped store is backed up, and again in full after it went back to a snapshot", async () => {
