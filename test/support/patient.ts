@@ -17,5 +17,6 @@ export function madePatient(program: string): string {
   const options = JSON.stringify(PATIENT);
   return program
     .replace('open("./data")', `open("./data", ${options})`)
+    .replace('open("./data", { shared: true })', `open("./data", { shared: true, ...${options} })`)
     .replace("await connect()", `await connect(${options})`);
 }
