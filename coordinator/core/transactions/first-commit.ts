@@ -60,15 +60,18 @@ export function* readForReceipts(
 ): Coroutine<KvError | undefined> {
   if (epoch.ownLog || !isUnordered(atomic.operation)) return undefined;
   if (atomic.changes.some(({ key }) => (locks.get(key) as LockedKey).isRead)) return undefined;
-  const uncached = keysToTrace(atomic)
-    .map((key) => locks.get(key) as LockedKey)
-    .filter((locked) => locked.readKnown() === undefined);
+  const uncached: LockedKey[] = [];
+  for (const key of keysToTrace(atomic)) {
+    const locked = locks.get(key) as LockedKey;
+    // A hit in the cache counts as the key's read.
+    if (locked.readKnown() === undefined) uncached.push(locked);
+  }
   if (!epoch.takeover.expectsRetries(epoch.timers.now)) return undefined;
   const results = yield* wait(all(uncached.map((locked) => run(locked.quorumRead(waits, false)))));
   return results.filter((result) => result instanceof KvError).find(({ code }) => code !== "DAMAGED");
 }
 
-/** The keys that it also reads come first, because only they get its receipt. */
+/** The keys that it also reads come first, because they always get its receipt. */
 function keysToTrace({ checks, changes }: AtomicOperation): readonly string[] {
   const checked = new Set(checks.map(({ key }) => key));
   const read = changes.filter((change) => checked.has(change.key) || dependsOnKey(change));
