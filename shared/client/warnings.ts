@@ -20,17 +20,18 @@ export function warnOnce(topic: string, text: string): void {
  * @param text Names the call and the remedy. It goes to logs, so it has no keys or values.
  */
 export function warnWithCode(code: string, text: string): void {
-  if (warned.has(code)) return;
-  warned.add(code);
-  process.emitWarning(`holdfast: ${text}`, { code });
+  emitOnce(code, text, code);
 }
 
 /** As `warnWithCode`, but once for each collection, so that one does not hide another's mistake. */
 export function warnOfCollection(collection: string, code: string, text: string): void {
-  const topic = `${code} ${collection}`;
+  emitOnce(`${code} ${collection}`, `in the collection ${quotedKey(collection)}, ${text}`, code);
+}
+
+function emitOnce(topic: string, text: string, code: string): void {
   if (warned.has(topic)) return;
   warned.add(topic);
-  process.emitWarning(`holdfast: in the collection ${quotedKey(collection)}, ${text}`, { code });
+  process.emitWarning(`holdfast: ${text}`, { code });
 }
 
 /**
