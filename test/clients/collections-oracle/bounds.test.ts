@@ -19,6 +19,17 @@ const TEXTS = [["Ann", "bob"], ["2026-05-recap", "Bob"], ["10", "9"], [NOON.toIS
 const GROUPS = { text: TEXTS, lower: TEXTS, upper: TEXTS, any: [...TEXTS, [1, 10], [false, true], ["10", 1]] };
 const BOUNDS = fc.constantFrom<unknown>("B", "b", "5", 5, "true", NOON, "2026-05-17T13:00+02:00", "2026-1");
 
+/** A field's type before and after a new transform, and the values of its older records. */
+const MIGRATIONS = [
+  ["text", "lower", ["Ann", "Bob", "Cy Lee"]],
+  ["text", "upper", ["ann", "bob", "cy lee"]],
+  ["text", "number", ["1", "5", "9"]],
+  ["text", "date", ["2026-05-16 09:30", "2026-05-17 09:30"]],
+  ["text", "flag", ["false", "true"]],
+  ["strictNumber", "date", [1e12, 2e12]],
+  ["strictNumber", "digits", [1, 5, 9]],
+] as const;
+
 async function answerOf(records: Pick<Users, "list">, range: object): Promise<unknown> {
   warned();
   return [await records.list("it", {}, range).then(idsOf, refused), warned()];
@@ -42,6 +53,16 @@ describe.skipIf(!HAS_PACKAGES).each(DIALECTS)("$library, $form", (dialect) => {
       for (const group of groups)
         assert.deepEqual(await answerOf(users.tenant(String(group)), range), await answerOf(alone(group), range));
     });
+  });
+
+  test.each(MIGRATIONS)("a range finds the same older records after %s became %s", async (before, after, values) => {
+    const deploy = deploys(dialect);
+    const older = await deploy({ it: before }, SORTED);
+    await older.insertMany(values.map((it) => ({ id: String(it), it })));
+    const newer = await deploy({ it: after }, SORTED);
+    for (const bound of [...values, ...values.map(String)])
+      for (const range of [{ from: bound }, { to: bound }])
+        assert.deepEqual(await answerOf(newer, range), await answerOf(older, range));
   });
 
   test("a bound gets its case beside a slug that begins like a date", async () => {

@@ -43,18 +43,21 @@ describe.skipIf(!HAS_PACKAGES).each(LIBRARIES)("%s", (library) => {
   });
 
   test.each([
-    ["text", "b", "B"],
-    ["lower", "b", "B"],
-    ["upper", "b", "b"],
-    ["strictNumber", 5, "5"],
-    ["number", 5, 5],
-    ["flag", true, "true"],
-    ["date", new Date(2e12), new Date(2e12)],
-    ["date", new Date(2e12), "2026-05"],
-  ] as const)("a bound of the type %s costs no read (%#)", async (type, it, from) => {
+    ["text", "b", "B", 1],
+    ["text", "5", "5", 1],
+    ["lower", "b", "b", 1],
+    ["number", 5, 5, 1],
+    ["flag", true, true, 1],
+    ["date", new Date(2e12), new Date(2e12), 1],
+    ["date", new Date(2e12), "2026-05", 1],
+    ["lower", "b", "B", 3],
+    ["upper", "b", "b", 3],
+    ["strictNumber", 5, "5", 3],
+    ["flag", true, "true", 3],
+  ] as const)("a bound of the type %s costs reads only to convert it (%#)", async (type, it, from, reads) => {
     const users = await prepared({ ...INDEXES, schema: schemaIn(dialect, { it: type }) });
     await users.insert({ it });
-    expect(await indexReadsOf(() => users.list("sorted", {}, { from }))).toBe(1);
+    expect(await indexReadsOf(() => users.list("sorted", {}, { from }))).toBe(reads);
     expect(await users.count("sorted", {}, { from })).toBe(1);
   });
 
@@ -96,8 +99,9 @@ describe.skipIf(!HAS_PACKAGES)("unusual schemas", () => {
   });
 
   test.each<[string, unknown, object, number]>([
-    ["it.email().toLowerCase()", "ann@x.org", { startsWith: "ANN@" }, 1],
-    ["it.number().min(1900).max(2100)", 1999, { to: "9999" }, 1],
+    ["it.email().toLowerCase()", "ann@x.org", { startsWith: "ANN@" }, 3],
+    ["it.email().toLowerCase()", "ann@x.org", { startsWith: "ann@" }, 1],
+    ["it.number().min(1900).max(2100)", 1999, { to: 9999 }, 1],
     ["it.iso.date()", "2026-05-17", { from: "2026-05" }, 1],
     ['it.enum(["low", "top"])', "top", { from: "top" }, 1],
     ["it.string().length(10).toUpperCase()", "abcdefghij", { startsWith: "ab" }, 3],

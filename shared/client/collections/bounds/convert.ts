@@ -1,8 +1,9 @@
 // Converts a query's bounds to the type of the sorted field. An index orders types before values,
 // so a bound of another type would select all records or none.
 //
-// The field's schema tells that type where it can, and otherwise the queried group does. A group of
-// mixed types takes any bound as it is.
+// A bound that suits the field's schema costs no read. For any other, the queried group decides,
+// because its records may be older than the field's transform. A group of mixed types takes any
+// bound as it is.
 import { types } from "node:util";
 import { badRequest } from "../../../errors.ts";
 import { warnOfCollection } from "../../warnings.ts";
@@ -64,10 +65,11 @@ export async function convertBounds<Options extends RangeOptions>(
 
 /** Whether the field's kind suffices for a bound. Only the group shows whether text holds dates. */
 function settles(told: Kind, side: Side, given: unknown): boolean {
-  if (boundFor(told, side, given) === undefined) return false;
+  if (boundFor(told, side, given) !== scalarOf(side, given)) return false;
   if (!told.type.endsWith("text")) return true;
   if (told.type === "dated text" && dateBound(given) !== given) return false;
   const text = String(scalarOf(side, given));
+  if (told.takesNumbers && numberIn(text) !== undefined) return false;
   const differsAmongDates = ONE_DIGIT.test(text) || (WITH_TIME.test(text) && !STORED_DATE.test(text));
   if (differsAmongDates && side !== "startsWith") return false;
   return told.casing !== undefined || !hasCase(text);

@@ -53,7 +53,8 @@ function kindFor(field: StandardSchema, samples: readonly unknown[]): Kind | "mi
   if (!outputs.every((output) => typeof output === "string")) return "mixed";
   if (outputs.every((output) => STORED_DATE.test(output))) return { type: "dates" };
   const type = outputs.every((output) => DATED_TEXT.test(output)) ? "dated text" : "text";
-  return { type, casing: casingOf(conversions.filter(({ output }) => hasCase(output))) };
+  const takesNumbers = conversions.some(({ given }) => typeof given === "number");
+  return { type, takesNumbers, casing: casingOf(conversions.filter(({ output }) => hasCase(output))) };
 }
 
 function casingOf(conversions: readonly Conversion[]): Kind["casing"] {

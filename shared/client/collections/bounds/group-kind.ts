@@ -60,8 +60,15 @@ async function kindOfEnds(
   if (texts.some((text) => SIGNED_YEAR.test(text))) warnOfDateOrder(store.declaration.name, index.name);
   if (texts.every((text) => STORED_DATE.test(text))) return { type: "dates" };
   const type = texts.some((text) => DATED_TEXT.test(text)) ? "dated text" : "text";
-  const needsCasing = casing === undefined && [options.from, options.to, options.startsWith].some(hasCase);
-  return { type, casing: needsCasing ? await casingAt(store, group, ends) : casing };
+  if (casing) return { type, casing: texts.some((text) => hasCasing(text, casing)) ? casing : "kept" };
+  const needsCasing = [options.from, options.to, options.startsWith].some(hasCase);
+  return { type, casing: needsCasing ? await casingAt(store, group, ends) : undefined };
+}
+
+/** A value from before the transform may lack it. Escapes and the hash of a cut text do not count. */
+function hasCasing(encoded: string, casing: Kind["casing"]): boolean {
+  const text = encoded.replaceAll(/[%}]..|\$.*/g, "");
+  return text === (casing === "upper" ? text.toUpperCase() : text.toLowerCase());
 }
 
 /** Asks the schema whether it changes the case of the field in these records. */
