@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import type { KvClient } from "../../shared/client/client.ts";
 import { SEED } from "../support/seed.ts";
-import { APPLICATION, withDefaults } from "./scripts/failovers.ts";
+import { APPLICATION, secludeLeader, withDefaults } from "./scripts/failovers.ts";
 import { FIRST, ScriptedCluster, SECOND } from "./scripts/script.ts";
 import { sleep } from "./workloads/application.ts";
 import { type Caller, CALLS, EVERYDAY_CALLS, RANGE_CALLS } from "./workloads/everyday-calls.ts";
@@ -20,6 +20,7 @@ const CALLING_MS = 3_500;
 const FAULTS: Readonly<Record<string, (world: World) => void>> = {
   killed: (world) => world.crashCoordinator(FIRST),
   frozen: (world) => world.leader?.process.pause(),
+  "cut off from its nodes": secludeLeader,
   stopped: (world) => {
     const { leader } = world;
     leader?.retire(() => {
@@ -73,7 +74,8 @@ describe.each(Object.entries(FAULTS))(`with the leader %s (seed ${SEED})`, (_nam
     const cluster = new ScriptedCluster(SEED, new Set(), { readCache: true });
     const { world } = cluster;
     const problems = await withDefaults(cluster, async () => {
-      const kinds = Object.keys(KINDS);
+      // known-limitations.md: a write that this leader refuses cannot follow a later, unknown one.
+      const kinds = Object.keys(KINDS).filter((kind) => fault !== secludeLeader || !kind.endsWith("times out"));
       const groups = await Promise.all(kinds.flatMap((kind) => [1, 3].map((size) => connectGroup(world, kind, size))));
       world.timers.after(FAULT_AT_MS, () => fault(world));
       return (await Promise.all(groups.map((group) => problemsOf(world, group)))).flat();

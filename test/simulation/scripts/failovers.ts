@@ -3,6 +3,7 @@ import type { KvClient } from "../../../shared/client/client.ts";
 import { sleep } from "../workloads/application.ts";
 import { libraryClient } from "../workloads/library-client.ts";
 import { Process } from "../world/process.ts";
+import type { World } from "../world/world.ts";
 import { outcomeOf, withClient } from "./client-library.ts";
 import { A, B, C, FIRST, KEY, type ScriptedCluster, type Scripts, SECOND } from "./script.ts";
 
@@ -28,6 +29,11 @@ export function delayTakeover({ world: { network, timers } }: ScriptedCluster, d
   }
 }
 
+/** The leader gets no answer from any node, but still answers its clients and its standby. */
+export function secludeLeader({ network }: World): void {
+  for (const node of [A, B, C]) network.block(node, FIRST);
+}
+
 /** @returns "ok", or after how many whole seconds the call has failed */
 export function secondsToFail(call: Promise<unknown>): Promise<number | "ok"> {
   const calledAtMs = performance.now();
@@ -47,6 +53,17 @@ export const FAILOVER_SCRIPTS: Scripts = {
       withDefaults(cluster, (kv) => {
         delayTakeover(cluster, 2_000);
         cluster.world.leader?.process.pause();
+        return outcome(kv.put(KEY, "new"));
+      }),
+    withRule: "ok",
+    withoutRule: "unknown",
+  },
+
+  "C22-cut-off": {
+    run: (cluster) =>
+      withDefaults(cluster, (kv) => {
+        delayTakeover(cluster, 4_000);
+        secludeLeader(cluster.world);
         return outcome(kv.put(KEY, "new"));
       }),
     withRule: "ok",

@@ -51,15 +51,12 @@ export class ApplicationClients {
   readonly application: Application;
   readonly #world: World;
   readonly #plan: ApplicationPlan;
-  readonly #defaultShare: number;
   #running = 0;
   #crash: string | undefined;
 
   constructor(context: ApplicationContext, plan: ApplicationPlan) {
     this.#world = context.world;
     this.#plan = plan;
-    // docs/known-limitations.md: a default timeout does not outlast a leader without its nodes.
-    this.#defaultShare = context.countsServed ? 0 : DEFAULT_TIMEOUT_SHARE;
     this.application = new APPLICATIONS[plan.does](context);
   }
 
@@ -82,7 +79,7 @@ export class ApplicationClients {
 
   async #work(number: number): Promise<void> {
     const { rounds, pauseMsMax } = this.#plan;
-    const hasDefault = chance(this.#world.stream(`timeout of client ${number}`), this.#defaultShare);
+    const hasDefault = chance(this.#world.stream(`timeout of client ${number}`), DEFAULT_TIMEOUT_SHARE);
     const timeoutMs = hasDefault ? undefined : this.#plan.timeoutMs;
     await using kv = libraryClient(this.#world, new Process(`client ${number}`, this.#world.timers), timeoutMs);
     const random = this.#world.stream(`client ${number}`);

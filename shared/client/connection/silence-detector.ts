@@ -1,0 +1,59 @@
+// Detects a leader that owes answers but sends none, as in a network partition. Polls the session
+// four times a second, so operations need no timers for it. Abandoned operations count too: a
+// client with short timeouts may never wait a whole second for any of them.
+
+import { monotonicMs } from "../../process/clock.ts";
+import { clearInterval, setInterval } from "../../process/timers.ts";
+import type { Session } from "./session.ts";
+
+const POLL_INTERVAL_MS = 250;
+/** Silent polls before a report. One is not enough, because this process may have been paused. */
+const SILENT_POLLS_MAX = 4;
+/** A call is reported this long before its deadline, so that a takeover can still postpone it. */
+const STUCK_LEFT_MS = 750;
+
+export class SilenceDetector {
+  readonly #timer: NodeJS.Timeout;
+  readonly #current: () => Session | null;
+  readonly #onSilence: (session: Session, silentMs: number) => void;
+  #session: Session | null = null;
+  #chunksReceived = 0;
+  #firstDeadlineAtMs = Infinity;
+  #silentPolls = 0;
+
+  /** @param onSilence Called once a second while the leader is silent, and while a call is stuck. */
+  constructor(current: () => Session | null, onSilence: (session: Session, silentMs: number) => void) {
+    this.#current = current;
+    this.#onSilence = onSilence;
+    this.#timer = setInterval(() => this.#poll(), POLL_INTERVAL_MS).unref();
+  }
+
+  stop(): void {
+    clearInterval(this.#timer);
+  }
+
+  #poll(): void {
+    const session = this.#current();
+    this.#reportSilence(session);
+    this.#reportStuckCall(session);
+  }
+
+  /** A leader that is cut off from its nodes is not silent: it answers pings, for example. */
+  #reportStuckCall(session: Session | null): void {
+    const deadlineAtMs = session?.firstDeadlineAtMs ?? Infinity;
+    const isStuck = deadlineAtMs === this.#firstDeadlineAtMs && deadlineAtMs - monotonicMs() < STUCK_LEFT_MS;
+    this.#firstDeadlineAtMs = deadlineAtMs;
+    if (session !== null && isStuck) this.#onSilence(session, this.#silentPolls * POLL_INTERVAL_MS);
+  }
+
+  #reportSilence(session: Session | null): void {
+    const isSilent = session !== null && session === this.#session && session.chunksReceived === this.#chunksReceived;
+    this.#session = session;
+    this.#chunksReceived = session?.chunksReceived ?? 0;
+    if (session === null || !isSilent || !session.awaitsAnswer) {
+      this.#silentPolls = 0;
+      return;
+    }
+    if (++this.#silentPolls % SILENT_POLLS_MAX === 0) this.#onSilence(session, this.#silentPolls * POLL_INTERVAL_MS);
+  }
+}
