@@ -46,6 +46,8 @@ export async function offerCommandLines(): Promise<void> {
     offer(...[name, ...aliases].map((word) => `shell ${word}`));
     offer(...options.map((option) => `shell ${name} --${option.name}`));
   }
+  const command = await importOfBuild<{ RECORD_ACTIONS?: string[] }>("dist/coordinator/shell/command.js");
+  offer(...(command.RECORD_ACTIONS ?? []).map((action) => `shell records ${action}`));
 }
 
 /** The options of the commander program that a function parses with. Hidden ones are internal. */
@@ -64,6 +66,7 @@ function optionsOf(parseSomething: () => void): string[] {
 
 export function useShellCommand(words: readonly string[]): void {
   const line = `${words.join(" ")} `;
+  if (words[0] === "records" && words[2] !== undefined) use(`shell records ${words[2]}`);
   for (const { name, aliases = [] } of shellCommands) {
     const typed = [name, ...aliases].find((word) => line.startsWith(`${word} `));
     if (typed !== undefined) use(`shell ${typed}`, ...words.filter(isOption).map((word) => `shell ${name} ${word}`));

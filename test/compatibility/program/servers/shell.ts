@@ -53,7 +53,9 @@ records people get 1 | records people get 1 --tenant acme | records people find 
 records people list age age=7 --limit 1 --reverse | records people list age age=7 --after x | records people count age age=7
 records people update 1 '{"email":"b"}' | records people update 1 '{"age":"x"}' | records people update 1 '{"age":"x"}' --yes
 records people export people.ndjson | records people export people.ndjson --force | records people delete 1
-del people::record:2 | records people check | records people repair | del --prefix people: --yes`;
+del people::record:2 | records people check | records people repair
+records people tenants | records people restore 1 --from missing --at now | records people drop-index age
+del --prefix people: --yes`;
 
 /** These print measurements. */
 const VIEWS = `
