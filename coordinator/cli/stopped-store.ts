@@ -20,12 +20,13 @@ const REDIAL = { pauseMs: 100, attemptsMax: 100, shouldRetry: isUnreachable };
 /** @returns the exit status */
 export async function runOnAnyStore(flags: Flags, command: string, words: readonly string[]): Promise<number> {
   let opening: Promise<OpenStore | undefined> | undefined;
-  const dialOrOpen = async (dial: () => Promise<Session>): Promise<Session> => {
+  const dialOrOpen = async (dial: () => Promise<Session>, signal?: AbortSignal): Promise<Session> => {
     try {
       return await dial();
     } catch (error) {
-      if (!isUnreachable(error) || !(await (opening ??= openStore(flags, command)))) throw error;
-      return await retryTransient(dial, REDIAL);
+      if (signal?.aborted || !isUnreachable(error)) throw error;
+      if (!(await (opening ??= openStore(flags, command)))) throw error;
+      return await retryTransient(dial, { ...REDIAL, signal });
     }
   };
   try {

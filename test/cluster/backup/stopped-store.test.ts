@@ -2,7 +2,10 @@
 import fs from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
+import { shellOptions } from "../../../coordinator/cli/connect.ts";
+import { parseInvocation } from "../../../coordinator/cli/flags.ts";
 import { open } from "../../../coordinator/embedded/embedded.ts";
+import { runWords } from "../../coordinator/shell/run-shell.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { freePort } from "../../support/ports.ts";
 import { folder } from "../../support/processes/own-folder.ts";
@@ -37,6 +40,25 @@ test("concurrent commands share a stopped store, whichever ends first", async ()
   await foundBank(ids);
   await Promise.all(ids.map((id) => holdfast(`records accounts delete ${id}`)));
   expect(await holdfast("records accounts check")).toBe("Checked 1 record, and found 0 problems.\n");
+});
+
+test("beside a shared application, no dial fails, so the command neither opens the store nor waits", async () => {
+  const { flags } = parseInvocation(["--cluster-file", path.join(folder, "data", "up", "cluster.json")]);
+  let unanswered = 0;
+  const { connect, client } = shellOptions(flags, undefined, async (dial) => {
+    unanswered++;
+    const session = await dial();
+    unanswered--;
+    return session;
+  });
+  await withBank(async (bank) => {
+    await bank.found();
+    const { status } = await runWords(["records", "accounts", "delete", "first"], {
+      connect,
+      ...(client && { client }),
+    });
+    expect([status, unanswered]).toEqual([0, 0]);
+  });
 });
 
 test("beside an application without shared, the error gives the line to change", async () => {
