@@ -89,6 +89,17 @@ export function countContract(context: EngineContext): void {
     expect(pagesOf(context.harness.engine, range, 256)).toEqual([first.flat()]);
   });
 
+  test("a few writes correct the cached parts, so the next count reads none of them", async () => {
+    const keys = Array.from({ length: 5_000 }, (_, n) => keyOf(n));
+    await durably(...keys.map((key, n) => write(key, value(n + 1))));
+    await context.harness.compact();
+    const range = { ...WHOLE, time: 1 };
+    pagesOf(context.harness.engine, range, 256);
+    await durably(...keys.filter((_, n) => n % 100 === 0).map((key, n) => write(key, value(6_000 + n, null))));
+    const pages = pagesOf(context.harness.engine, range, 256);
+    expect(pages.map((page) => page.reduce((sum, { count }) => sum + count, 0))).toEqual([4_950]);
+  });
+
   test("a count passes thousands of purged keys in several calls", async () => {
     const keys = Array.from({ length: 7_000 }, (_, n) => keyOf(n));
     await durably(...keys.map((key, n) => write(key, value(n + 1, n % 3_000 === 0 ? "kept" : null))));

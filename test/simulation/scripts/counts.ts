@@ -20,6 +20,20 @@ export const COUNT_SCRIPTS: Scripts = {
     withoutRule: 2,
   },
 
+  "C16-corrected": {
+    run(cluster) {
+      const changes = Array.from({ length: 100 }, (_, number) => ({ op: "put", key: `list~${number}`, value: "v" }));
+      cluster.must({ op: "atomic", changes });
+      cluster.world.runFor(100); // replicas that differ would make the leader scan
+      count(cluster);
+      cluster.must({ op: "put", key: "list~0", value: "new" });
+      cluster.world.runFor(100);
+      return count(cluster);
+    },
+    withRule: 100,
+    withoutRule: 101,
+  },
+
   // The transaction is committed in its journal, and its key has not reached any replica yet.
   "C16-journal": {
     run(cluster) {
