@@ -262,6 +262,24 @@ export const COLLECTION_SCRIPTS: Scripts = {
     withoutRule: 2,
   },
 
+  "I6-survey": {
+    run: withIssues(async (app) => {
+      const problems = await app.new.repair(stall("after scanPage", () => beginBuild(app.new)));
+      return problems.length > 0;
+    }),
+    withRule: true,
+    withoutRule: false,
+  },
+
+  "I6-expiry": {
+    run: withIssues(async ({ kv, old }) => {
+      await kv.expire("issues::record:a", { ttlMs: 60_000 });
+      return (await old.check()).length > 0;
+    }),
+    withRule: true,
+    withoutRule: false,
+  },
+
   "I6-definition": {
     run: withIssues(async (app) => {
       await app.new.prepare(stall("after scanPage", () => app.old.prune()));
