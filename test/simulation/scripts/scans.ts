@@ -5,15 +5,20 @@ import { A, B, C, FIRST, type ScriptedCluster, type Scripts, step, writes } from
 const KEY = "user~1";
 
 /**
- * A and B have the key, and its delete reaches only A. The next leader lists A and C. Then A dies.
+ * A and B have the key, and its delete, or another write, reaches only A.
+ * The next leader lists A and C. Then A dies.
  * @returns the result of `list`, and the value afterwards
  */
-function listOrphanedDelete<Listed>(cluster: ScriptedCluster, list: () => Listed): [Listed, unknown] {
+function listOrphan<Listed>(
+  cluster: ScriptedCluster,
+  list: () => Listed,
+  write: object = { op: "delete" },
+): [Listed, unknown] {
   const { world } = cluster;
   world.crashNode(C);
   cluster.must({ op: "put", key: KEY, value: "kept" });
   cluster.drop(writes({ from: FIRST, to: [B] }));
-  cluster.send({ op: "delete", key: KEY });
+  cluster.send({ ...write, key: KEY });
   world.runFor(50);
   world.crashNode(B);
   world.startNode(C);
@@ -28,20 +33,20 @@ function listOrphanedDelete<Listed>(cluster: ScriptedCluster, list: () => Listed
 
 export const SCAN_SCRIPTS: Scripts = {
   "C12-unsorted": {
-    run: (cluster) => listOrphanedDelete(cluster, () => cluster.must({ op: "scan", prefix: "user" })["keys"]),
+    run: (cluster) => listOrphan(cluster, () => cluster.must({ op: "scan", prefix: "user" })["keys"]),
     withRule: [[], "NOT_FOUND"],
     withoutRule: [[], "kept"],
   },
 
   "C12-hints": {
-    run: (cluster) => listOrphanedDelete(cluster, () => cluster.must({ op: "scan", prefix: "user~" })["keys"]),
+    run: (cluster) => listOrphan(cluster, () => cluster.must({ op: "scan", prefix: "user~" })["keys"]),
     withRule: [[], "NOT_FOUND"],
     withoutRule: [[], "kept"],
   },
 
   "C16-hints": {
     run: (cluster) =>
-      listOrphanedDelete(cluster, () => {
+      listOrphan(cluster, () => {
         cluster.world.runFor(1_000);
         return cluster.must({ op: "scan", count: true, prefix: "user~" })["count"];
       }),
@@ -49,10 +54,26 @@ export const SCAN_SCRIPTS: Scripts = {
     withoutRule: [0, "kept"],
   },
 
+  "W3-listed": {
+    run(cluster) {
+      const backUp = (): unknown => {
+        let value: unknown;
+        const watchers = new Watchers(cluster.world, [], (_name, state) => (value ??= state[0]?.value));
+        watchers.backUpAfter(0);
+        watchers.start();
+        cluster.world.runUntil(() => value !== undefined);
+        return value;
+      };
+      return listOrphan(cluster, backUp, { op: "put", value: "new" });
+    },
+    withRule: ["new", "new"],
+    withoutRule: ["new", "kept"],
+  },
+
   // A full backup is such a catch-up.
   "W3-tombstone": {
     run: (cluster) =>
-      listOrphanedDelete(cluster, () => {
+      listOrphan(cluster, () => {
         let keys: number | undefined;
         new Watchers(cluster.world, ["user"], (_name, state) => {
           keys ??= state.filter(({ value }) => value !== null).length;

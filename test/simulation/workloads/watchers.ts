@@ -4,6 +4,7 @@
 //
 // A `SingleWatcher` has a connection for one watch, like a follower or an older client. A
 // `SharedWatcher` has many on one, and pauses, ends and resumes them at random.
+import { ONE_OFF_FOLLOWER } from "../../../shared/protocol/client-messages.ts";
 import type { Connection, Message } from "../world/network.ts";
 import { Process } from "../world/process.ts";
 import { pick, type Random } from "../world/random.ts";
@@ -56,6 +57,16 @@ export class Watchers {
     return client;
   }
 
+  /** Adds a one-off backup of all keys, which begins so long after `start`, and then keeps watching. */
+  backUpAfter(delayMs: number): void {
+    const copy = new WatchedCopy(`watcher ${this.#clients.length + 1}`, "", this.#listener);
+    const begin = (): void => {
+      this.#copies.push(copy);
+      new SingleWatcher(this.#world, copy, { follower: ONE_OFF_FOLLOWER }).connect();
+    };
+    this.#clients.push({ connect: () => this.#world.timers.after(delayMs, begin) });
+  }
+
   start(): void {
     for (const client of this.#clients) client.connect();
   }
@@ -78,9 +89,9 @@ export function prefixesFor(keys: readonly string[]): string[] {
 class SingleWatcher {
   readonly #link: LeaderLink;
 
-  constructor(world: World, copy: WatchedCopy) {
+  constructor(world: World, copy: WatchedCopy, fields: Message = {}) {
     this.#link = new LeaderLink(world, copy.name, {
-      connected: () => this.#link.send({ id: STREAM, op: "watch", ...copy.request }),
+      connected: () => this.#link.send({ id: STREAM, op: "watch", ...fields, ...copy.request }),
       line: (line) => {
         copy.received(line);
         if (line["cursor"] !== undefined) copy.reached(line);
