@@ -4,6 +4,8 @@ import { applicationClockMs } from "../../process/clock.ts";
 import { within } from "../../process/timers.ts";
 import { quotedKey } from "../../text.ts";
 import type { CommitOptions } from "../options.ts";
+import { continuing } from "../transaction.ts";
+import { untracked } from "../transactions/forgotten-tx.ts";
 import { warnOfCollection } from "../warnings.ts";
 import { limitsOf } from "./arguments.ts";
 import type { Declaration } from "./declaration.ts";
@@ -22,23 +24,26 @@ const SAMPLE_KEYS = 100;
 /** Large records end the sample early. */
 const SAMPLE_CHARS_MAX = 256 * 1024;
 const SAMPLE_BATCH_RECORDS = 10;
-/** With a late timer, that is still below 100 ms. */
+/** So long `close` waits for the sample, or else a short script would get no warning. */
 const SAMPLE_WAIT_MS = 80;
 
-/** Examines one page of records. It never fails, and a slow one ends after `prepare` has returned. */
-export async function warnOfNewSchema(store: Store, seen: Seen, limits: CommitOptions): Promise<void> {
-  await within(
-    examineSample(store, seen, limits).catch(() => {}),
-    SAMPLE_WAIT_MS,
-  );
+/** Examines one page of records in the background, because that can take a search of all slots. */
+export function warnOfNewSchema(store: Store, seen: Seen, limits: CommitOptions): void {
+  const examine = (): Promise<void> =>
+    within(
+      untracked(() => examineSample(store, seen, limits)),
+      SAMPLE_WAIT_MS,
+    );
+  store.internals.gate.hold(2 * SAMPLE_WAIT_MS, examine).catch(() => {}); // no call depends on it
 }
 
 async function examineSample(store: Store, seen: Seen, limits: CommitOptions): Promise<void> {
   const waiting = await sampleOf(store, seen, limits);
+  const view = new PlainView(store.client, limits);
   let chars = 0;
   while (waiting.length > 0 && chars < SAMPLE_CHARS_MAX) {
     const batch = waiting.splice(0, SAMPLE_BATCH_RECORDS);
-    const values = await store.readRecords(new PlainView(store.client, limits), batch);
+    const values = await store.internals.gate.continue(() => store.readRecords(view, batch));
     for (const [place, at] of batch.entries()) {
       const text = values[place]?.text;
       if (text === undefined || chars >= SAMPLE_CHARS_MAX) continue;
@@ -52,22 +57,30 @@ async function examineSample(store: Store, seen: Seen, limits: CommitOptions): P
 }
 
 /** An index without `by` is one partition. Any other keys have to be searched in all slots. */
-async function sampleOf({ client, root }: Store, { own }: Seen, limits: CommitOptions): Promise<RecordKey[]> {
+async function sampleOf(store: Store, { own }: Seen, limits: CommitOptions): Promise<RecordKey[]> {
+  const { root, internals } = store;
+  const client = continuing(store.client, internals.gate);
   const scope = scopeOf(root);
   const whole = [...own.values()].find(({ by }) => by.length === 0);
   const [prefix] = whole ? groupsOf(scope, {}, whole) : [];
   const entries = prefix === undefined ? [] : await firstEntries(client, { prefix, ...limitsOf(limits) }, SAMPLE_KEYS);
   if (entries.length > 0) return entries.map((entry) => recordKey(scope, textOf(entry)));
   const found = new Map<string, RecordKey>();
-  let chars = 0;
-  for await (const entry of client.scan({ prefix: root, values: true, limit: SAMPLE_KEYS, ...limitsOf(limits) })) {
-    const parsed = parseKey(root, entry.key);
-    if (!parsed) continue;
-    const at = "id" in parsed ? parsed : recordKey(parsed.scope, textOf(entry));
-    found.set(at.key, at);
-    chars += textOf(entry).length;
-    if (chars >= SAMPLE_CHARS_MAX) break;
-  }
+  let [keys, chars] = [0, 0];
+  let cursor: string | undefined;
+  do {
+    const scan = { prefix: root, cursor, pageKeys: SAMPLE_KEYS - keys, ...limitsOf(limits) };
+    const page = await client.scanPage({ ...scan, values: true });
+    for (const entry of page.entries) {
+      const parsed = parseKey(root, entry.key);
+      if (!parsed) continue;
+      const at = "id" in parsed ? parsed : recordKey(parsed.scope, textOf(entry));
+      found.set(at.key, at);
+      chars += textOf(entry).length;
+    }
+    keys += page.entries.length;
+    ({ cursor } = page);
+  } while (cursor !== undefined && keys < SAMPLE_KEYS && chars < SAMPLE_CHARS_MAX);
   return [...found.values()];
 }
 

@@ -1,6 +1,8 @@
 // The limits of what queries convert, and of what writes refuse. The oracle with real schema
 // libraries is in test/clients/collections-oracle.
 import { expect, test, vi } from "vitest";
+import { open } from "../../../../coordinator/embedded/embedded.ts";
+import { PATIENT } from "../../../support/patient.ts";
 import type { Fields } from "../../../../shared/json.ts";
 import { ATOMIC_CHECKED_KEYS_MAX } from "../../../../shared/limits.ts";
 import { soon } from "../../../support/polling.ts";
@@ -152,6 +154,18 @@ test.each([() => new Date(), Math.random])("prepare warns of a default that vari
   await prepared({ indexes, ...mapping((it) => it ?? compute()) });
   await soon(() => expect(warned()).toEqual(["SCHEMA_CHANGED"]));
 });
+
+// That wait is limited, so a stalled machine needs another try.
+test("prepare does not wait for its sample, but close does", () =>
+  soon(async () => {
+    const own = await open(":memory:", PATIENT);
+    const indexes = { all: {} };
+    await (await prepared({ indexes }, own)).insert({});
+    await prepared({ indexes, ...mapping((it) => it ?? Math.random()) }, own);
+    expect(warned()).toEqual([]);
+    await own.close();
+    expect(warned()).toEqual(["SCHEMA_CHANGED"]);
+  }));
 
 test("prepare resolves although its sample fails or hangs", async () => {
   const users = await prepared(SORTED);

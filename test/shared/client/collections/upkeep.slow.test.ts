@@ -40,7 +40,7 @@ function interrupted(users: Users, call: "prepare" | "prune" | "rewrite" | "repa
   );
 }
 
-test("nothing is listed or written before prepare, and a second prepare neither scans nor writes", async () => {
+test("nothing is listed or written before prepare, and a second prepare only samples", async () => {
   const users = declared(UNIQUE);
   const calls = (): Promise<unknown>[] => [
     users.insert({ email: "a" }),
@@ -52,9 +52,10 @@ test("nothing is listed or written before prepare, and a second prepare neither 
   await Promise.all(calls().map((call) => expect(call).rejects.toMatchObject(NOT_READY)));
   await users.prepare();
   await Promise.all(calls());
-  const spies = [vi.spyOn(kv, "atomic"), vi.spyOn(kv, "scanPage")];
+  const [commits, scans] = [vi.spyOn(kv, "atomic"), vi.spyOn(kv, "scanPage")];
   await prepared(UNIQUE);
-  for (const spy of spies) expect(spy).not.toHaveBeenCalled();
+  expect(commits).not.toHaveBeenCalled();
+  expect(scans.mock.calls).toMatchObject([[{ pageKeys: 100 }]]);
 });
 
 test("processes with different definitions prepare concurrently, for all tenants", async () => {
