@@ -8,6 +8,9 @@ import { checkSchema, type StandardSchema } from "../schema.ts";
 import { checkName, fieldsOf, scalarOf } from "./arguments.ts";
 import type { DeclaredIndex, IndexedField } from "./format.ts";
 
+/** A collection has its declaration here, for `records --schema`, which is another copy of this code. */
+export const DECLARATION = Symbol.for("holdfast.collection.declaration");
+
 /** What this process's code says of a collection. The stored definition may differ. */
 export interface Declaration {
   readonly name: string;

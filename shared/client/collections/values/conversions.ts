@@ -43,7 +43,7 @@ function jsonFor(field: StandardSchema, value: unknown): unknown {
 }
 
 /** Its value is parsed JSON. Not `validated`, which would build an error in each miss. */
-function verdictOn(field: StandardSchema, value: unknown): Verdict<unknown> {
+export function verdictOn(field: StandardSchema, value: unknown): Verdict<unknown> {
   try {
     const verdict = field["~standard"].validate(value);
     if (!("then" in verdict)) return verdict.issues ? verdict : { value: jsonIn(JSON.stringify(verdict.value)) };
