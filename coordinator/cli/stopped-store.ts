@@ -8,10 +8,12 @@ import type { Session } from "../../shared/client/connection/session.ts";
 import { isSharedWithUser } from "../../shared/client/connection/store-sessions.ts";
 import { retryTransient } from "../../shared/client/requests/retry-transient.ts";
 import { KvError } from "../../shared/errors.ts";
+import { recordedPid } from "../../shared/process/data-lock.ts";
 import type { OpenStore } from "../embedded/for-command.ts";
 import { runOneShot } from "../shell/io/shell.ts";
 import { clusterFileOfStore, shellOptions } from "./connect.ts";
 import type { Flags } from "./flags.ts";
+import { allowExit, hasRunModule, runSchemaModule } from "./schema-module.ts";
 import { applicationOf } from "./up/embedded-store.ts";
 
 /** Another command may be handing the store over to this one. */
@@ -30,8 +32,9 @@ export async function runOnAnyStore(flags: Flags, command: string, words: readon
     }
   };
   try {
-    return await runOneShot(words, shellOptions(flags, undefined, dialOrOpen));
+    return await runOneShot(words, { ...shellOptions(flags, undefined, dialOrOpen), loadSchema: runSchemaModule });
   } finally {
+    allowExit();
     opening ??= Promise.resolve(undefined); // for a dial that fails late
     const store = await opening.catch(() => undefined); // the command has reported that
     await store?.close();
@@ -45,7 +48,11 @@ async function openStore(flags: Flags, command: string): Promise<OpenStore | und
   const store = path.dirname(file);
   const { isOpenedByCommand, openForCommand } = await import("../embedded/for-command.ts"); // it loads LMDB
   const canShare = (await applicationOf(store)) === undefined || isOpenedByCommand(store) || isSharedWithUser(store);
-  return canShare ? await openForCommand(store, command) : undefined;
+  if (canShare) return await openForCommand(store, command);
+  // In another container, an application can have the same pid.
+  if (!hasRunModule() || recordedPid(store) !== String(process.pid)) return undefined;
+  const advice = "pass { shared: true } to its open(), or export the schema from a file that opens nothing";
+  throw new KvError("BAD_REQUEST", `the module of --schema has opened the store for itself; ${advice}`);
 }
 
 function isUnreachable(error: unknown): boolean {

@@ -1,7 +1,8 @@
-// A collection without its application's code, for the shell and the console.
+// A collection from its stored definition, for the shell and the console.
 //
 // Index entries depend only on the stored JSON and the stored definition. So the client library
-// keeps them right with a schema that accepts everything. Only `dropIndex` changes a definition.
+// keeps them right with a schema that accepts everything, unless a command brings the
+// application's. Only `dropIndex` changes a definition.
 import type { KvClient } from "../../shared/client/client.ts";
 import { checkName } from "../../shared/client/collections/arguments.ts";
 import { withDamageAdvice } from "../../shared/client/collections/damage-advice.ts";
@@ -17,9 +18,11 @@ import {
   scopeOf,
   type StoredIndex,
 } from "../../shared/client/collections/format.ts";
+import { encode } from "../../shared/client/collections/record-codec.ts";
 import { Store } from "../../shared/client/collections/store.ts";
-import type { TenantRecords, UpkeepOptions } from "../../shared/client/collections/types.ts";
+import type { CollectionProblem, TenantRecords, UpkeepOptions } from "../../shared/client/collections/types.ts";
 import { dropIndex } from "../../shared/client/collections/upkeep.ts";
+import { checkLosses, checkReplacement } from "../../shared/client/collections/values/losses.ts";
 import { textOf } from "../../shared/client/collections/views.ts";
 import { firstEntries } from "../../shared/client/collections/walk.ts";
 import type { CommitOptions } from "../../shared/client/options.ts";
@@ -31,6 +34,8 @@ import { quotedKey } from "../../shared/text.ts";
 import { Conflicts } from "./conflicts.ts";
 import { currentIndexes } from "./definitions.ts";
 import { definitionIn } from "./keys.ts";
+import { queryValues } from "./schema/query-values.ts";
+import { objectionTo, validRecord } from "./schema/refusals.ts";
 import { findTenants, type FoundTenants, type TenantSearch } from "./tenants.ts";
 import { fitsNumber } from "./typed-json.ts";
 
@@ -43,7 +48,9 @@ export type TypedValues = Readonly<Record<string, string>>;
 export interface OpenOptions extends CommitOptions {
   readonly prefix?: string | undefined;
   readonly tenant?: string | undefined;
-  /** Gets each record that a page leaves out, because it is damaged, or lacks its key's id. */
+  /** The application's. Default: every record is valid. */
+  readonly schema?: StandardSchema | undefined;
+  /** Gets each record that a page leaves out, because it is damaged or invalid. */
   readonly onInvalid?: ((id: string) => void) | undefined;
 }
 
@@ -95,6 +102,7 @@ export class StoredCollection {
   readonly name: string;
   /** One for each name. Writes maintain all that are stored. */
   readonly indexes: readonly StoredIndex[];
+  readonly schema: StandardSchema | undefined;
   readonly records: Records;
   readonly conflicts: Conflicts;
   readonly limits: CommitOptions;
@@ -105,8 +113,9 @@ export class StoredCollection {
   readonly #onInvalid: OpenOptions["onInvalid"];
 
   constructor(client: KvClient, name: string, definition: Definition, options: OpenOptions) {
-    const { tenant, onInvalid, timeoutMs, signal } = options;
+    const { tenant, schema, onInvalid, timeoutMs, signal } = options;
     this.name = name;
+    this.schema = schema;
     this.indexes = currentIndexes(definition);
     this.limits = { timeoutMs, signal };
     this.#client = client;
@@ -115,7 +124,7 @@ export class StoredCollection {
     this.#onInvalid = onInvalid;
     const [unique, sorted] = [this.indexes.filter((one) => one.unique), this.indexes.filter((one) => !one.unique)];
     const whole = client.collection(name, {
-      schema: ANYTHING,
+      schema: schema ?? ANYTHING,
       version: definition.minVersion,
       unique: Object.fromEntries(unique.map((index) => [index.name, index.by])),
       indexes: Object.fromEntries(sorted.map((index) => [index.name, { by: index.by, sort: index.sort }])),
@@ -129,6 +138,25 @@ export class StoredCollection {
   async read(id: string): Promise<RecordText | undefined> {
     const entry = await this.#client.get(recordKey(this.#scope, id).key, { consistency: "quorum", ...this.limits });
     return entry ? { text: textOf(entry), version: entry.version, expiresAt: entry.expiresAt ?? undefined } : undefined;
+  }
+
+  /** What an insert would store. @throws KvError INVALID_VALUE, BAD_REQUEST */
+  asInserted(given: PlainRecord): PlainRecord {
+    if (!this.schema) return given;
+    const declaration = { ...this.#store.declaration, schema: this.schema, indexes: this.indexes };
+    const at = recordKey(this.#scope, given.id);
+    const write = { at, given, after: encode(this.schema, at, given) };
+    checkLosses(declaration, write);
+    checkReplacement(declaration, write);
+    return fieldsIn(write.after.text) as PlainRecord;
+  }
+
+  /** What the schema has against a record that `check` has reported, of any tenant. */
+  async whyInvalid({ kind, key, damaged }: CollectionProblem): Promise<string | undefined> {
+    const at = parseKey(rootOf(this.name), key);
+    if (!this.schema || kind !== "invalid" || damaged || !at || !("id" in at)) return undefined;
+    const entry = await this.#client.get(key, this.limits);
+    return entry ? objectionTo(this.schema, at, textOf(entry)) : undefined;
   }
 
   /** A unique index gives at most one record. @throws KvError BAD_REQUEST, NOT_READY */
@@ -230,7 +258,7 @@ export class StoredCollection {
     for (const [field, text] of Object.entries(typed))
       meanings = meanings.flatMap((start) => meaningsOf(text).map((value) => ({ ...start, [field]: value })));
     for (const values of meanings.slice(0, -1)) if (await this.#hasEntries(index, values)) return values;
-    return typed;
+    return this.schema ? queryValues(this.schema, typed) : typed;
   }
 
   /** Adds the library's advice for a damaged record, which the errors of plain reads lack. */
@@ -265,8 +293,8 @@ export class StoredCollection {
     const validIn = (key: string, text: string): PlainRecord[] => {
       const at = parseKey(rootOf(this.name), key);
       if (!at || !("id" in at)) return [];
-      const record = fieldsIn(text);
-      if (record["id"] === at.id) return [record as PlainRecord];
+      const record = this.schema ? validRecord(this.schema, at, text) : fieldsIn(text);
+      if (record?.["id"] === at.id) return [record as PlainRecord];
       onInvalid?.(at.id);
       return [];
     };

@@ -1,9 +1,11 @@
 // Converts between the values of records and the cells of a spreadsheet.
 //
-// A cell has no type, so it takes that of its field. What a locale writes in its own way is accepted
-// if it has one meaning, and refused if it has two.
+// A cell has no type, so it takes that of its field. What a locale writes in its own way is
+// accepted if it has one meaning, and refused if it has two.
+import { storedDateOf } from "../../../shared/client/collections/values/dates.ts";
+import { isSameJson } from "../../../shared/client/collections/values/trees.ts";
 import { KvError } from "../../../shared/errors.ts";
-import { isObject } from "../../../shared/json.ts";
+import { isObject, jsonIn } from "../../../shared/json.ts";
 import { type JsonType, typeOf } from "../json-types.ts";
 import { fitsNumber, parseJson } from "../typed-json.ts";
 import type { Column } from "./columns.ts";
@@ -67,11 +69,20 @@ export function readText(text: string, field: FieldType, column: Column, mark: D
   const valid = readings.filter((reading) => "value" in reading);
   if (valid.length > 1) {
     // A schema that takes any JSON also takes text.
-    const json = field.outputOf && valid.findLast(({ value }) => isObject(value));
+    const json = field.outputOf && valid.find(({ value }) => isObject(value) && isSameJson(value, jsonIn(text)));
     const meanings = valid.map(({ value }) => typeOf(value)).join(" or ");
     return json ?? { problem: `may be ${meanings}, and the field takes either: import JSON` };
   }
+  if (valid.length === 0 && isOwnNotation(text, field)) return { value: text };
   return valid[0] ?? readings[0] ?? { problem: "has no known type, because the stored records have null: import JSON" };
+}
+
+/** Whether a transform reads the text, such as "$5". A coercion or fallback only guesses. */
+function isOwnNotation(text: string, { outputOf }: FieldType): boolean {
+  const output = outputOf?.(text);
+  if (output === undefined) return false;
+  const guesses = [Number(text), Number.parseFloat(text), storedDateOf(text), outputOf?.("\u2603"), null];
+  return !guesses.some((guess) => isSameJson(guess, output));
 }
 
 /** The mark that a number proves. 1,234 proves none. */
@@ -114,8 +125,7 @@ function readJson(type: JsonType, text: string, { field }: Column): Reading {
   } catch (error) {
     if (!(error instanceof KvError)) throw error;
   }
-  // The schema may also have a notation of its own, such as "a, b".
-  const value = [...postgresArraysIn(text), text].find((one) => typeOf(field?.outputOf?.(one) ?? null) === type);
+  const value = postgresArraysIn(text).find((one) => typeOf(field?.outputOf?.(one) ?? null) === type);
   if (value !== undefined) return { value };
   return { problem: `is not JSON such as ${type === "array" ? '["a","b"]' : '{"a":1}'}` };
 }

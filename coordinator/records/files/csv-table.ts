@@ -21,6 +21,8 @@ export interface Cells {
 
 export interface Table {
   readonly separator: string;
+  /** If not, `rows` begins at the top, and may be incomplete. */
+  readonly hasHeader: boolean;
   /** Those that are not empty, from the header on. */
   readonly rows: Cells[];
 }
@@ -50,7 +52,10 @@ export function tableIn(whole: string, names: FieldNames, { remarks, onParsed }:
     const mayHaveEmptyText = !header.isQuoted && raw.includes('""') && row.cells.includes("");
     rows.push(mayHaveEmptyText ? { ...row, emptyTexts: emptyTextsIn(raw, separator) } : row);
   });
-  return broken ?? { separator, rows };
+  // Without a header, it may be no CSV at all, and the first row shows that best.
+  return broken && (header.fields > 0 || rows.length === 0)
+    ? broken
+    : { separator, hasHeader: header.fields > 0, rows };
 }
 
 function headerIn(start: string, separators: readonly string[], names: FieldNames): Header {

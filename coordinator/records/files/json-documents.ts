@@ -38,8 +38,11 @@ function* objectTexts(text: string): Generator<readonly [line: number, json: str
 }
 
 /** The only object of a file is a wrapper if a list in it has more of the collection's fields. */
-function unwrapped(place: string, only: Fields, names: FieldNames, { types, remarks }: ReadOptions): Iterable<Row> {
+function unwrapped(place: string, only: Fields, names: FieldNames, options: ReadOptions): Iterable<Row> {
+  const { types, hasSchema, remarks } = options;
   const fieldsIn = (json: unknown): number => Object.keys(asFields(json)).filter((key) => names.find(key)).length;
+  // Without a schema, the list may be a new field of a record.
+  if ("id" in only || (!hasSchema && fieldsIn(only) > 0)) return [{ place, fields: only }];
   const lists = Object.entries(only).flatMap(([key, list]) =>
     Array.isArray(list) && list.length > 0 && typeOf(list[0]) === "object" && !names.find(key) ? [{ key, list }] : [],
   );
@@ -50,7 +53,7 @@ function unwrapped(place: string, only: Fields, names: FieldNames, { types, rema
     remarks.assume("the records are taken from a list", shown(first.key));
     return listRows(first.list);
   }
-  if (lists[0] && types.names.length === 0 && !("id" in only))
+  if (lists[0] && types.names.length === 0)
     remarks.doubt(`the whole file is one record, with the list ${shown(lists[0].key)}: ${toTake(lists[0].key)}`, place);
   return [{ place, fields: only }];
 }

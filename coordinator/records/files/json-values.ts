@@ -1,5 +1,5 @@
-// Converts a value of a JSON file to the type of its field. SQLite has no booleans, dates or arrays,
-// and most databases have numeric ids.
+// Converts a value of a JSON file to the type of its field. SQLite has no booleans, dates or
+// arrays, and most databases have numeric ids.
 //
 // Stored records only suggest a type. So without a schema, a value that cannot be converted stays.
 import { readText } from "./cells.ts";

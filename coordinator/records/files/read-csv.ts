@@ -1,5 +1,6 @@
 // Reads records from CSV, as spreadsheets and databases save it: separated by commas, semicolons or
 // tabs, and with empty rows and columns anywhere.
+import { isSameJson } from "../../../shared/client/collections/values/trees.ts";
 import { truncate } from "../../../shared/text.ts";
 import { type DecimalMark, markIn, readCell, textIn } from "./cells.ts";
 import { type Column, columnOf } from "./columns.ts";
@@ -21,7 +22,11 @@ export function* csvRows(text: string, options: ReadOptions): Generator<Row> {
   const mark = decimalMarkOf(columns, table);
   // Each row is released as soon as it is read.
   table.rows.reverse();
-  for (let row = table.rows.pop(); row; row = table.rows.pop()) yield rowOf(row, columns, mark, options);
+  for (let row = table.rows.pop(); row; row = table.rows.pop()) {
+    // As in files that were joined. If all fields are text, it would be a valid record.
+    const isHeader = options.hasSchema && isSameJson(row.cells, header.cells);
+    yield isHeader ? { place: `row ${row.number}`, problem: "repeats the header" } : rowOf(row, columns, mark, options);
+  }
 }
 
 function cellsAt({ rows }: Table, column: number): string[] {
@@ -35,14 +40,18 @@ function nameOf(title: string, names: FieldNames): string {
   return name;
 }
 
-function headerProblem(columns: readonly Column[], table: Table, { types }: ReadOptions): string | undefined {
+function headerProblem(
+  columns: readonly Column[],
+  table: Table,
+  { types, hasSchema }: ReadOptions,
+): string | undefined {
   const known = truncate(types.names.join(", "), 200);
-  if (!columns.some(({ name }) => types.names.includes(name)))
-    return `this is no header: name the columns, with commas, semicolons or tabs between them, as in ${known}`;
+  if (!table.hasHeader)
+    return `this is no header, and no JSON: name the columns, with commas, semicolons or tabs between them, as in ${known}`;
   for (const [at, { name, field }] of columns.entries()) {
     if (field && columns.findIndex((other) => other.name === name) < at) return `two columns are named ${shown(name)}`;
-    if (name !== "" && !field && cellsAt(table, at).some((cell) => cell.trim()))
-      return `the stored records have no field ${shown(name)}, so its type is unknown: import JSON, or use ${known}`;
+    if (name !== "" && !field && !hasSchema && cellsAt(table, at).some((cell) => cell.trim()))
+      return `the stored records have no field ${shown(name)}, so its type is unknown: add --schema, import JSON, or use ${known}`;
   }
   return undefined;
 }
@@ -64,8 +73,11 @@ function rowOf(row: Cells, columns: readonly Column[], mark: DecimalMark | undef
   for (const [at, column] of columns.entries()) {
     const { name, field } = column;
     const cell = cells[at] ?? "";
-    if (!field && cell.trim() !== "")
-      return { place, problem: `${shown(cell)} is in column ${at + 1}, which has no name` };
+    if (!field && cell.trim() !== "") {
+      if (name === "") return { place, problem: `${shown(cell)} is in column ${at + 1}, which has no name` };
+      fields.push([name, textIn(cell)]); // the schema drops, keeps or refuses it
+      continue;
+    }
     const isEmptyText = emptyTexts?.includes(at) && field?.outputOf?.("") === "";
     const plain = options.hasSchema ? withoutObjectId(cell, column.assume) : cell;
     const reading = isEmptyText ? { value: "" } : readCell(plain, column, mark);

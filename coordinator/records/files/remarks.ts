@@ -6,13 +6,17 @@ const SHOWN_CHARS_MAX = 40;
 
 export class Remarks {
   /** How the file is read, each with the fields or rows that it concerns. */
-  readonly assumptions = new Map<string, Set<string>>();
+  readonly #assumptions = new Map<string, Set<string>>();
   /** What may be a mistake, each with its first place. A terminal asks before it continues. */
   readonly doubts = new Map<string, string>();
 
   assume(assumption: string, subject: string): void {
-    const subjects = this.assumptions.get(assumption) ?? new Set();
-    this.assumptions.set(assumption, subjects.add(subject));
+    const subjects = this.#assumptions.get(assumption) ?? new Set();
+    this.#assumptions.set(assumption, subjects.add(subject));
+  }
+
+  notes(): string[] {
+    return [...this.#assumptions].map(([assumption, subjects]) => `Note: ${assumption}: ${[...subjects].join(", ")}.`);
   }
 
   doubt(doubt: string, place: string): void {

@@ -23,6 +23,8 @@ export interface FieldTypes {
   readonly names: readonly string[];
   /** @param examples The file's values for the field. */
   field(name: string, examples: readonly unknown[]): FieldType | undefined;
+  /** What may be a mistake in a record that can be stored. @param given Before the schema. */
+  doubtsAbout(record: Fields, given: Fields): Iterable<string>;
 }
 
 export interface ReadOptions {

@@ -24,19 +24,25 @@ interface ActionSpec {
 }
 
 const WRITES = { options: [YES.name], writes: true } as const;
+const WRITES_FIELDS = { options: [YES.name, "schema"], writes: true } as const;
 
 const ACTIONS: Readonly<Record<RecordAction, ActionSpec>> = {
-  get: { usage: "<id>", help: "one record", words: [1, 1] },
-  find: { usage: "<index> <field=value…>", help: "one record, by a unique index", words: [1, Infinity] },
+  get: { usage: "<id>", help: "one record", words: [1, 1], options: ["schema"] },
+  find: {
+    usage: "<index> <field=value…>",
+    help: "one record, by a unique index",
+    words: [1, Infinity],
+    options: ["schema"],
+  },
   list: {
     usage: "[index] [field=value…]",
     help: "a page; without an index, in no order",
     words: [0, Infinity],
-    options: ["limit", "after", "reverse"],
+    options: ["limit", "after", "reverse", "schema"],
   },
-  count: { usage: "[index] [field=value…]", help: "the number of records", words: [0, Infinity] },
+  count: { usage: "[index] [field=value…]", help: "the number of records", words: [0, Infinity], options: ["schema"] },
   tenants: { usage: "", help: "those that have records", words: [0, 0], coversAllTenants: true },
-  update: { usage: "<id> '<json>'", help: "replace these fields", words: [2, 2], ...WRITES },
+  update: { usage: "<id> '<json>'", help: "replace these fields", words: [2, 2], ...WRITES_FIELDS },
   delete: { usage: "<id>", help: "also a damaged record", words: [1, 1], ...WRITES },
   restore: {
     usage: "<id> --from <folder>",
@@ -45,7 +51,7 @@ const ACTIONS: Readonly<Record<RecordAction, ActionSpec>> = {
     options: ["from", "at", YES.name],
     writes: true,
   },
-  check: { usage: "", help: "compare the records with the indexes", words: [0, 0] },
+  check: { usage: "", help: "compare the records with the indexes", words: [0, 0], options: ["schema"] },
   repair: { usage: "", help: "mend the indexes", words: [0, 0], ...WRITES },
   "drop-index": {
     usage: "<index>",
@@ -55,7 +61,7 @@ const ACTIONS: Readonly<Record<RecordAction, ActionSpec>> = {
     ...WRITES,
   },
   export: { usage: "<file>", help: ".ndjson, .json or .csv; - is standard output", words: [1, 1], options: ["force"] },
-  import: { usage: "<file>", help: "check the whole file, and insert it", words: [1, 1], ...WRITES },
+  import: { usage: "<file>", help: "check the whole file, and insert it", words: [1, 1], ...WRITES_FIELDS },
 };
 
 export const RECORDS: CommandSpec = {
@@ -69,6 +75,7 @@ export const RECORDS: CommandSpec = {
   options: [
     { name: "tenant", value: "name", help: "the records of this tenant" },
     { name: "prefix", value: "prefix", help: "the prefix of a client or an application, such as shop/" },
+    { name: "schema", value: "module", help: "use your schema, as in collections.ts#User" },
     { name: "limit", value: "n", help: "list this many records; default: 20" },
     { name: "after", value: "cursor", help: "list the next page" },
     { name: "reverse", help: "list in descending order" },
@@ -86,6 +93,7 @@ export const RECORDS: CommandSpec = {
     "records users find email email=ann@example.org",
     "records issues list board status=todo --reverse",
     `records users update 17 '{"bio":"x"}'`,
+    "records users import users.csv --schema collections.ts",
   ],
   writes: true,
   onlyReads: (args) => !ACTIONS[actionIn(args) ?? "list"].writes,

@@ -5,7 +5,7 @@ import type { Change, KvClient } from "../../../shared/client/client.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { WatchedChange } from "../../../shared/protocol/client-messages.ts";
 import type { ShellContext } from "../command.ts";
-import { InterruptedError } from "../failure.ts";
+import { InterruptedError, UsageError } from "../failure.ts";
 import { type CoordinatorConnection, FAILOVER_MS } from "./connection.ts";
 import type { ShellOptions } from "./options.ts";
 import { flushed } from "./output.ts";
@@ -16,7 +16,7 @@ import type { ShellStreams } from "./streams.ts";
  * @param signal Ends the retries of a write.
  */
 export function clientAccess(
-  { client, output }: ShellOptions,
+  { client, output, loadSchema = refuseSchema }: ShellOptions,
   connection: CoordinatorConnection,
   terminal: Pick<ShellStreams, "onInterrupt">,
   isCancelled: () => boolean,
@@ -57,10 +57,20 @@ export function clientAccess(
     },
     records: async (context, request) => {
       const { runRecords } = await import("./records/run.ts"); // other commands start faster without it
-      return await withClient((kv) => runRecords(context, request, kv, { timeoutMs: FAILOVER_MS, signal }));
+      // First, because the module may create the store and the collection.
+      const option = request.args.options["schema"];
+      const schema = option === undefined ? undefined : await loadSchema(option, request.name ?? "");
+      return await withClient((kv) => runRecords(context, request, kv, { timeoutMs: FAILOVER_MS, signal }, schema));
     },
     watch: (prefix, changed) => withClient((kv) => deliver(kv.watch({ prefix }), (one) => changed(wireChange(one)))),
   };
+}
+
+/** A module cannot be unloaded, and a shell may share its process with a coordinator. */
+function refuseSchema(): never {
+  throw new UsageError("--schema only works in a single command", {
+    hint: "run `./runtime records …` outside this shell",
+  });
 }
 
 function wireChange({ key, entry, version }: Change): WatchedChange {

@@ -8,7 +8,7 @@ import { checkSchema, type StandardSchema } from "../schema.ts";
 import { checkName, fieldsOf, scalarOf } from "./arguments.ts";
 import type { DeclaredIndex, IndexedField } from "./format.ts";
 
-/** A collection has its declaration here, for `records --schema`, which is another copy of this code. */
+/** Where `records --schema`, with its own copy of this code, finds a declaration. */
 export const DECLARATION = Symbol.for("holdfast.collection.declaration");
 
 /** What this process's code says of a collection. The stored definition may differ. */

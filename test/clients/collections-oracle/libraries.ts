@@ -110,7 +110,13 @@ export function schemaIn({ library, form }: Dialect, shape: Shape, strips = fals
   );
   if (strips && library === "arktype") fields.push('"+": "delete"');
   const object = `it.${library === "arktype" ? "type" : "object"}({ ${fields.join()} })`;
-  return compiled(library, `const object = ${object}; return ${sourceOf(FORMS[form])}`);
+  return inForm({ library, form }, object);
+}
+
+/** @param object The source of an object schema. */
+export function inForm({ library, form }: Dialect, object: string): StandardSchema<unknown, Fields> {
+  const sources: Sources = FORMS[form];
+  return compiled(library, `const object = ${object}; return ${sources[library] ?? sources.zod}`);
 }
 
 /** What the library itself makes of a value, as JSON. */

@@ -15,6 +15,7 @@ import { ANN, BOB, byId, folder, kv, ndjson, run, shell, stored, users, useUsers
 useUsers();
 
 const IMPORT = "records users import -";
+const NO_SCHEMA = "Note: no schema has run. To use yours, add --schema <module>#<export>.";
 
 test("a spreadsheet's file loads exactly, or is refused with its row before the first write", async () => {
   await users.insert(EXAMPLE);
@@ -102,7 +103,8 @@ test.for([
   [":3: the text is not valid UTF-8", Buffer.concat([Buffer.from("id,email\n2,é\n"), Buffer.from("3,é\n", "latin1")])],
   [":2: the text is not valid UTF-8", Buffer.from("id,email\n2,M\x81ller\n", "latin1")],
   [":1: there is a NUL character", Buffer.from("id,email\n2,é\n", "utf16le")],
-  ["row 1: this is no header: name", `${"title\n".repeat(RECORDS_TITLE_ROWS_MAX + 1)}id,age\n2,1`],
+  ["row 1: this is no header, and no JSON", `// a comment\n${ndjson([BOB])}`],
+  ["row 1: this is no header, and no JSON: name", `${"title\n".repeat(RECORDS_TITLE_ROWS_MAX + 1)}id,age\n2,1`],
   ["line 2: not valid JSON", `${ndjson([BOB])}{"id":`],
   ["line 2: the record has 2000", ndjson([BOB, { bio: "é".repeat(1e6) }])],
   ["needs over 50 index entries", ndjson([BOB, { age: Array.from({ length: 51 }, (_, at) => at) }])],
@@ -122,6 +124,14 @@ test("it warns of rows without ids, and of those unlike the stored records", asy
   expect(errors).toMatch(/email is missing.*age has the type text.*leading zeros.*mail is not.*1 row without an id/s);
 });
 
+test.for(["import -", `update 1 '{"age":1}'`, "check"])("%s says in one line that no schema has run", async (words) => {
+  await users.insert(ANN);
+  expect(await run(`records users ${words} --json`, ndjson([BOB]))).toMatchObject({
+    status: 0,
+    errors: `${NO_SCHEMA}\n`,
+  });
+});
+
 test("each assumption is printed once", async () => {
   await users.insert({ ...ANN, createdAt: EXAMPLE.createdAt });
   const text = "Users\nid, email, age, Created At\n2, é€, 1, 1.2.2030 9:00\n3, è, 1, 13.2.2030 9:00\n";
@@ -133,6 +143,7 @@ test("each assumption is printed once", async () => {
     "Note: dates are read as day/month/year: createdAt.",
     "Note: times without a zone are read as UTC: createdAt.",
     expect.stringMatching(/^Warning: .* line 3: .* Windows-1252. If " é€" is wrong/),
+    NO_SCHEMA,
     "",
   ]);
 });
@@ -155,7 +166,7 @@ test.for<[Fields, Fields]>([
 test.for<Fields>([
   { createdAt: "2030-12-31T14:05:00+01:00", created_at: "x", name: "[1]" },
   { createdAt: "soon", active: 2, age: null, phone: 1.5 },
-  { _id: { $oid: "a" }, friends: [{ id: "1" }] },
+  { _id: { $oid: "a" }, friends: [{ id: "1", name: "Bo" }] },
 ])("JSON that the application's schema may accept is stored as it is: %j", async (fields) => {
   await users.insert(EXAMPLE);
   await run(IMPORT, ndjson([{ id: "2", ...fields }]));

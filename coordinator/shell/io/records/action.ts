@@ -25,6 +25,11 @@ export function commandFor({ name, prefix, tenant }: Target, ...words: readonly 
   return escaped(`\`./runtime records ${[name, ...words, ...options].map(shellWord).join(" ")}\``);
 }
 
+/** The command that finds what this one finds invalid. */
+export function checkCommand({ target, args: { options } }: Action): string {
+  return commandFor(target, "check", ...(options["schema"] === undefined ? [] : ["--schema", options["schema"]]));
+}
+
 export function incompleteDefinition(target: Target): KvError {
   const advice = `call the application's prepare(), and then run ${commandFor(target, "repair")}`;
   return new KvError("NOT_READY", `the collection ${target.name} has no complete definition; ${advice}`);

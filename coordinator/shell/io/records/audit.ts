@@ -7,7 +7,8 @@ import { hiddenPrefix } from "../../../../shared/model/applications.ts";
 import { quotedKey, shellWord } from "../../../../shared/text.ts";
 import type { Reply } from "../../command.ts";
 import { countOf, escaped } from "../../text.ts";
-import { type Action, commandFor, incompleteDefinition } from "./action.ts";
+import { type Action, checkCommand, commandFor, incompleteDefinition } from "./action.ts";
+import { noteMissingSchema } from "./schema.ts";
 import { HALF_TRANSACTION } from "../../../../shared/client/collections/damage-advice.ts";
 
 const TERMINAL_PROBLEMS_MAX = 20;
@@ -15,7 +16,7 @@ const TERMINAL_PROBLEMS_MAX = 20;
 type Mode = "check" | "repair";
 
 export async function audit(action: Action, mode: Mode): Promise<Reply> {
-  const { context, target } = action;
+  const { context, collection } = action;
   if (mode === "repair") context.reached({ writes: true, isBegun: true, report: { text: "You can run it again." } });
   const { records, problems } = await walk(action, mode);
   const isCut = problems.length >= COLLECTION_PROBLEMS_MAX;
@@ -27,13 +28,15 @@ export async function audit(action: Action, mode: Mode): Promise<Reply> {
   const shown = context.isTerminal ? remaining.slice(0, TERMINAL_PROBLEMS_MAX) : remaining;
   const [verb, { length }] = mode === "repair" ? ["mended", mendable] : ["found", problems];
   const rest = mode === "repair" && others.length > 0 ? ` Not mended: ${others.length}.` : "";
+  const causes = await Promise.all(shown.map((problem) => collection.whyInvalid(problem)));
+  if (mode === "check") noteMissingSchema(action);
   return {
     lines: [
-      ...shown.map((problem) => escaped(problemText(problem))),
+      ...shown.map((problem, at) => escaped(problemText(problem) + (causes[at] ? `: ${causes[at]}` : ""))),
       ...(shown.length < remaining.length ? [`… and ${remaining.length - shown.length} more`] : []),
       `Checked ${countOf(records, "record")}, and ${verb} ${isCut ? "at least " : ""}${countOf(length, "problem")}.${rest}`,
     ],
-    notes: [...(await adviceFor(action, others)), ...(remaining.length > 0 ? [repairAdvice(target, others)] : [])],
+    notes: [...(await adviceFor(action, others)), ...(remaining.length > 0 ? [nextStep(action, remaining)] : [])],
     json: { status: "ok", records, problems: remaining, ...(mode === "repair" && { mended: mendable }) },
     status: remaining.length > 0 ? 1 : 0,
   };
@@ -89,6 +92,8 @@ async function adviceFor(
   ];
 }
 
-function repairAdvice(target: Action["target"], others: readonly CollectionProblem[]): string {
-  return `${others.length > 0 ? "Then" : "To mend them,"} run ${commandFor(target, "repair")}.`;
+function nextStep(action: Action, problems: readonly CollectionProblem[]): string {
+  if (action.collection.schema && problems.every(({ kind, damaged }) => kind === "invalid" && !damaged))
+    return `Then run ${checkCommand(action)} again.`;
+  return `${problems.every(isMendable) ? "To mend them," : "Then"} run ${commandFor(action.target, "repair")}.`;
 }

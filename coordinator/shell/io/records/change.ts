@@ -1,5 +1,5 @@
-// The actions update and delete. No schema validates an update, so one that the application may
-// fail to read needs the user's consent.
+// The actions update and delete. Without a schema, an update that the application may fail to read
+// needs the user's consent.
 import { type Fields, fieldsIn } from "../../../../shared/json.ts";
 import { quotedKey } from "../../../../shared/text.ts";
 import { cascadeWarning } from "../../../records/cascades.ts";
@@ -12,24 +12,25 @@ import { escaped } from "../../text.ts";
 import { type Action, commandFor } from "./action.ts";
 import { noRecord, recordReply } from "./read.ts";
 import { learnShape } from "./sample.ts";
+import { checkPatch, noteMissingSchema, typedFields } from "./schema.ts";
 
 /** The records with which a field is compared that the updated one lacks. */
 const SAMPLE_RECORDS = 1_000;
 
 export async function update(action: Action): Promise<Reply> {
-  const { context, target, collection, words, args } = action;
+  const { context, target, collection, words } = action;
   const [id = "", json = ""] = words;
-  const patch = patchIn(json);
+  const patch = typedFields(action, patchIn(json));
   if ("id" in patch && patch["id"] !== id) throw new UsageError("an id cannot change", { hint: "leave it out" });
   const stored = await collection.read(id);
   if (!stored) throw noRecord(target, quotedKey(id));
   const before = { ...fieldsIn(stored.text), id };
-  const risks = [...riskyChanges(before, { ...before, ...patch }), ...(await riskyAdditions(action, before, patch))];
-  if (risks.length > 0)
-    await agree(context, args, escaped(`make an update that ${risks.map(changeText).join(", and ")}`));
+  if (collection.schema) checkPatch(action, before, patch);
+  else await agreeToRisks(action, before, patch);
   beginWrite(action, id);
-  const record = await collection.records.update(id, patch, collection.limits);
+  const record = await collection.records.update(id, patch, { ignoreUndefined: false, ...collection.limits });
   if (!record) throw noRecord(target, quotedKey(id));
+  noteMissingSchema(action);
   return { intro: escaped(`Updated ${quotedKey(id)}.`), ...recordReply(context, record) };
 }
 
@@ -53,6 +54,12 @@ function patchIn(json: string): Fields {
   } catch (error) {
     throw new UsageError(messageOf(error), { hint: json.includes('"') ? "" : `use quotes, as in '{"name":"Ann"}'` });
   }
+}
+
+async function agreeToRisks(action: Action, before: Fields, patch: Fields): Promise<void> {
+  const risks = [...riskyChanges(before, { ...before, ...patch }), ...(await riskyAdditions(action, before, patch))];
+  if (risks.length > 0)
+    await agree(action.context, action.args, escaped(`make an update that ${risks.map(changeText).join(", and ")}`));
 }
 
 /** @throws UsageError for a path or an operator of MongoDB, which would become a field */

@@ -1,16 +1,19 @@
 // Reads and checks the whole file of an import. It is kept in memory, so a pipe is checked like a
 // file, and what is stored is what was checked.
 import { newId } from "../../../../shared/client/collections/ids.ts";
-import { toJson } from "../../../../shared/client/json.ts";
+import { recordJson } from "../../../../shared/client/collections/values/record-json.ts";
 import { badRequest, KvError } from "../../../../shared/errors.ts";
 import type { Fields } from "../../../../shared/json.ts";
 import { COLLECTION_PROBLEMS_MAX, RECORDS_IMPORT_MAX, RECORDS_SAMPLE_MAX } from "../../../../shared/limits.ts";
 import { csvRows } from "../../../records/files/read-csv.ts";
 import { isJson, jsonRows } from "../../../records/files/read-json.ts";
 import { Remarks } from "../../../records/files/remarks.ts";
+import type { FieldTypes } from "../../../records/files/rows.ts";
 import { collectionKeyOf } from "../../../records/keys.ts";
+import { causeOfRefusal } from "../../../records/schema/refusals.ts";
+import { typesOf } from "../../../records/schema/schema-types.ts";
 import type { PlainRecord } from "../../../records/stored-collection.ts";
-import { UsageError } from "../../failure.ts";
+import { messageOf, UsageError } from "../../failure.ts";
 import { countOf, escaped } from "../../text.ts";
 import type { Action } from "./action.ts";
 import { NOTHING, readText, tooLarge } from "./import-text.ts";
@@ -20,6 +23,8 @@ export interface PlannedRow {
   readonly place: string;
   /** It already has its id, so a repeated insert cannot double it. */
   readonly record: PlainRecord;
+  /** What the schema has got, if there is one. */
+  readonly given: PlainRecord;
 }
 
 export interface ImportPlan {
@@ -34,29 +39,28 @@ export async function planImport(action: Action, source: string): Promise<Import
   const { context, collection } = action;
   const remarks = new Remarks();
   const text = await readText(action, source, remarks);
-  const shape = await learnShape(action, RECORDS_SAMPLE_MAX);
-  if (!isJson(text) && shape.records === 0)
-    throw new UsageError(`CSV takes its types from the stored records, and ${collection.name} has none`, {
-      hint: "import JSON or NDJSON, at least for the first record",
-    });
+  const types = await fieldTypes(action, isJson(text));
   const bytesMax = await context.valueBytesMax();
   const plan = { rows: [] as PlannedRow[], withoutId: 0 };
   const placesByKey = new Map<string, string>();
   const add = (place: string, fields: Fields): void => {
-    const record = recordOf(fields, bytesMax);
+    const given = withId(fields);
+    const record = collection.asInserted(given);
+    const bytes = Buffer.byteLength(recordJson(record.id, record));
+    if (bytes > bytesMax) throw badRequest(`the record has ${bytes} bytes, and the limit is ${bytesMax}`);
     for (const [key, index] of collection.conflicts.uniqueKeysOf(record)) {
       if (placesByKey.has(key)) throw badRequest(`has the same ${index} as ${placesByKey.get(key)}`);
       placesByKey.set(key, place);
     }
-    for (const doubt of shape.doubtsAbout(record)) remarks.doubt(doubt, place);
+    for (const doubt of doubtsAbout(given, record, types)) remarks.doubt(doubt, place);
     if (fields["id"] === undefined) plan.withoutId++;
-    plan.rows.push({ place, record });
+    plan.rows.push({ place, record, given });
   };
   const onParsed = (rows: number): void => {
     if (rows > RECORDS_IMPORT_MAX) throw tooLarge(source, countOf(RECORDS_IMPORT_MAX, "record"));
     context.progress(`import: read ${countOf(rows, "record")}`);
   };
-  const options = { types: shape, hasSchema: false, remarks, onParsed };
+  const options = { types, hasSchema: collection.schema !== undefined, remarks, onParsed };
   const problems: string[] = [];
   for (const row of isJson(text) ? jsonRows(text, options) : csvRows(text, options)) {
     const problem = "problem" in row ? row.problem : refusalOf(() => add(row.place, row.fields));
@@ -69,10 +73,27 @@ export async function planImport(action: Action, source: string): Promise<Import
   return { ...plan, hasDoubts: remarks.doubts.size > 0 };
 }
 
-function printRemarks({ context }: Action, source: string, { assumptions, doubts }: Remarks): void {
-  for (const [assumption, subjects] of assumptions)
-    context.warn(escaped(`Note: ${assumption}: ${[...subjects].join(", ")}.`));
-  for (const [doubt, place] of doubts) context.warn(escaped(`Warning: ${source}, first in ${place}: ${doubt}.`));
+/** @throws UsageError for CSV whose types nothing tells */
+async function fieldTypes(action: Action, hasOwnTypes: boolean): Promise<FieldTypes> {
+  const { name, schema } = action.collection;
+  const types = (schema && typesOf(schema)) ?? (await learnShape(action, RECORDS_SAMPLE_MAX));
+  if (hasOwnTypes || types.names.length > 0) return types;
+  const other = schema ? "use an object of zod, valibot or ArkType" : "add --schema <module>#<export>";
+  throw new UsageError(`CSV needs the types of the fields, and ${name} has no record that shows them`, {
+    hint: `${other}, or import JSON`,
+  });
+}
+
+function* doubtsAbout(given: Fields, record: Fields, types: FieldTypes): Generator<string> {
+  const dropped = Object.keys(given).filter((name) => !Object.hasOwn(record, name));
+  for (const name of dropped) yield `${name} is not stored, because the schema drops it`;
+  yield* types.doubtsAbout(record, given);
+}
+
+function printRemarks({ context }: Action, source: string, remarks: Remarks): void {
+  for (const note of remarks.notes()) context.warn(escaped(note));
+  for (const [doubt, place] of remarks.doubts)
+    context.warn(escaped(`Warning: ${source}, first in ${place}: ${doubt}.`));
 }
 
 function refuse({ context }: Action, problems: readonly string[]): never {
@@ -83,15 +104,12 @@ function refuse({ context }: Action, problems: readonly string[]): never {
 }
 
 /** @throws KvError BAD_REQUEST */
-function recordOf(fields: Fields, bytesMax: number): PlainRecord {
+function withId(fields: Fields): PlainRecord {
   const { id = newId(), key } = fields;
   if (typeof id !== "string") throw badRequest("the id must be text or a whole number");
   if (!("id" in fields) && typeof key === "string" && collectionKeyOf(key))
     throw badRequest("this is a key with its value, and no record: load it with `import`");
-  const record = { id, ...fields };
-  const bytes = Buffer.byteLength(toJson(id, record));
-  if (bytes > bytesMax) throw badRequest(`the record has ${bytes} bytes, and the limit is ${bytesMax}`);
-  return record;
+  return { id, ...fields };
 }
 
 function refusalOf(check: () => void): string | undefined {
@@ -99,7 +117,7 @@ function refusalOf(check: () => void): string | undefined {
     check();
     return undefined;
   } catch (error) {
-    if (error instanceof KvError) return error.message;
-    throw error;
+    // A transform of the schema may throw anything.
+    return error instanceof KvError ? causeOfRefusal(error) : messageOf(error);
   }
 }

@@ -1,12 +1,16 @@
 // The action import. It only inserts: a row that meets a stored record is named and skipped. If
 // that record equals the row, an earlier run has stored it, so a file with ids can be run again.
 import { KvError } from "../../../../shared/errors.ts";
+import { jsonIn } from "../../../../shared/json.ts";
 import { quotedKey } from "../../../../shared/text.ts";
+import type { Conflict } from "../../../records/conflicts.ts";
+import { isSameButForDefaults } from "../../../records/schema/defaults.ts";
 import type { Reply } from "../../command.ts";
 import { throwIfCancelled } from "../../failure.ts";
 import { countOf, escaped, safeText } from "../../text.ts";
 import type { Action } from "./action.ts";
 import { type ImportPlan, planImport, type PlannedRow } from "./import-plan.ts";
+import { noteMissingSchema } from "./schema.ts";
 
 /** After an interruption, the outcome of this many rows is unknown. */
 const BATCH_ROWS = 1_000;
@@ -44,7 +48,8 @@ export async function importRecords(action: Action): Promise<Reply> {
 /** The schema may accept what no stored record has, so a script continues. */
 async function warnFirst(action: Action, { rows, withoutId, hasDoubts }: ImportPlan): Promise<void> {
   const { context, target, collection, args } = action;
-  if (target.tenant !== undefined && rows.length > 0 && !(await context.retry(() => hasRecords(collection))))
+  noteMissingSchema(action);
+  if (target.tenant !== undefined && rows.length > 0 && !(await context.retry(() => collection.hasRecords())))
     context.warn(escaped(`Note: the tenant ${quotedKey(target.tenant)} has no records in ${target.name} yet.`));
   if (withoutId > 0)
     context.warn(`Warning: a second import can double the ${countOf(withoutId, "row")} without an id.`);
@@ -53,8 +58,14 @@ async function warnFirst(action: Action, { rows, withoutId, hasDoubts }: ImportP
     throw new KvError("CANCELLED", "Nothing was stored.");
 }
 
-async function hasRecords(collection: Action["collection"]): Promise<boolean> {
-  return (await collection.page({ limit: 1 })).items.length > 0;
+async function conflictOf(
+  collection: Action["collection"],
+  { record, given }: PlannedRow,
+): Promise<Conflict | undefined> {
+  const conflict = await collection.conflicts.withStored(record, collection.limits);
+  if (conflict?.index !== "id" || conflict.isEqual || !collection.schema) return conflict;
+  const stored = await collection.read(record.id);
+  return { index: "id", isEqual: isSameButForDefaults(jsonIn(stored?.text ?? ""), record, given) };
 }
 
 function interruptedText({ withoutId }: ImportPlan, batch: readonly PlannedRow[], { imported }: Totals): string {
@@ -72,9 +83,7 @@ async function storeBatch(
   let waiting = batch;
   let isSent = false;
   const dropStored = async (): Promise<boolean> => {
-    const conflicts = await Promise.all(
-      waiting.map(({ record }) => collection.conflicts.withStored(record, collection.limits)),
-    );
+    const conflicts = await Promise.all(waiting.map((row) => conflictOf(collection, row)));
     for (const [at, { place }] of waiting.entries()) {
       const { index, isEqual } = conflicts[at] ?? {};
       if (isEqual) totals[isSent ? "imported" : "unchanged"]++;

@@ -3,6 +3,7 @@ import type { KvClient } from "../../../../shared/client/client.ts";
 import { rootOf, type StoredIndex } from "../../../../shared/client/collections/format.ts";
 import { firstEntries } from "../../../../shared/client/collections/walk.ts";
 import type { CommitOptions } from "../../../../shared/client/options.ts";
+import type { StandardSchema } from "../../../../shared/client/schema.ts";
 import { KvError } from "../../../../shared/errors.ts";
 import { DEADLINE_MS_MAX } from "../../../../shared/limits.ts";
 import { quotedKey } from "../../../../shared/text.ts";
@@ -12,7 +13,7 @@ import { openCollection } from "../../../records/stored-collection.ts";
 import type { RecordAction, RecordsRequest, Reply, ShellContext } from "../../command.ts";
 import { UsageError } from "../../failure.ts";
 import { countOf, safeText, tableLines } from "../../text.ts";
-import { type Action, commandFor, incompleteDefinition, type Target } from "./action.ts";
+import { type Action, checkCommand, commandFor, incompleteDefinition, type Target } from "./action.ts";
 import { audit } from "./audit.ts";
 import { deleteRecord, update } from "./change.ts";
 import { dropIndex } from "./drop-index.ts";
@@ -20,6 +21,7 @@ import { exportRecords } from "./export.ts";
 import { importRecords } from "./import.ts";
 import { count, find, get, list } from "./read.ts";
 import { restoreRecord } from "./restore.ts";
+import { refusalReply } from "./schema.ts";
 import { cut } from "./table.ts";
 import { listTenants, mentionTenants } from "./tenants.ts";
 
@@ -44,6 +46,7 @@ export async function runRecords(
   { name, action, words, args }: RecordsRequest,
   kv: KvClient,
   limits: CommitOptions,
+  schema: StandardSchema | undefined,
 ): Promise<Reply> {
   context.reached({ writes: false });
   const grant = await context.grant();
@@ -52,17 +55,17 @@ export async function runRecords(
   const target = { name, prefix, tenant };
   checkName(target);
   let invalid = 0;
-  const collection = await openCollection(kv, name, { prefix, tenant, onInvalid: () => invalid++, ...limits });
-  if (!collection) throw await noDefinition(kv, target, limits);
+  const collection = await openCollection(kv, name, { prefix, tenant, schema, onInvalid: () => invalid++, ...limits });
+  if (!collection) throw await noDefinition(kv, target, action, limits);
   const call = { context, target, collection, words, args };
   const reply = await ACTIONS[action](call).catch(async (error: unknown) => {
     if (error instanceof KvError && error.code === "NOT_FOUND") await mentionTenants(call);
+    const refusal = action === "get" || action === "find" ? refusalReply(call, error) : undefined;
+    if (refusal) return refusal;
     throw collection.explained(error);
   });
   if (invalid === 0) return reply;
-  context.warn(
-    `Warning: left out ${countOf(invalid, "invalid or damaged record")}. See ${commandFor(target, "check")}.`,
-  );
+  context.warn(`Warning: left out ${countOf(invalid, "invalid or damaged record")}. See ${checkCommand(call)}.`);
   return { ...reply, json: { ...reply.json, invalid }, status: 1 };
 }
 
@@ -74,12 +77,18 @@ function checkName({ name, prefix = "", tenant }: Target): void {
 }
 
 /** A partial restore or import may have brought records without their definition. */
-async function noDefinition(kv: KvClient, target: Target, limits: CommitOptions): Promise<KvError> {
+async function noDefinition(
+  kv: KvClient,
+  target: Target,
+  action: RecordAction,
+  limits: CommitOptions,
+): Promise<KvError> {
   const { name, prefix = "" } = target;
   const [first] = await firstEntries(kv, { prefix: prefix + rootOf(name), ...limits }, 1);
   const found = first && collectionKeyOf(first.key);
+  const advice = action === "import" ? "the application's prepare() creates it" : "`records` lists them";
   if (!found || found.prefix + found.name !== prefix + name)
-    return new KvError("NOT_FOUND", `there is no collection ${prefix}${name}; \`records\` lists them`);
+    return new KvError("NOT_FOUND", `there is no collection ${prefix}${name}; ${advice}`);
   return incompleteDefinition(target);
 }
 

@@ -46,6 +46,7 @@ export function recordTable(
 
 function cellText(value: unknown): string {
   if (value === undefined) return "";
+  if (value instanceof Date) return value.toJSON(); // from a schema
   return typeof value === "string" ? safeText(value) : jsonText(value);
 }
 

@@ -2,7 +2,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { ask, eventually, namesOf, NON_ASCII, shapeOf } from "../answers.ts";
 import type { Cluster } from "./cluster.ts";
-import { linesOf, start, useShellCommand } from "./processes.ts";
+import { askRun, linesOf, start, useShellCommand } from "./processes.ts";
 
 /** An unknown command. Its error marks the end of the output before it. */
 const END = "end-of-output";
@@ -54,8 +54,9 @@ records people list age age=7 --limit 1 --reverse | records people list age age=
 records people update 1 '{"email":"b"}' | records people update 1 '{"age":"x"}' | records people update 1 '{"age":"x"}' --yes
 records people export people.ndjson | records people export people.ndjson --force | records people delete 1
 del people::record:2 | records people check | records people repair
-records people tenants | records people restore 1 --from missing --at now | records people drop-index age
-del --prefix people: --yes`;
+records people tenants | records people restore 1 --from missing --at now | records people drop-index age`;
+
+const SCHEMA_MODULE = 'export const Person = { "~standard": { version: 1, validate: (value) => ({ value }) } };';
 
 /** These print measurements. */
 const VIEWS = `
@@ -111,6 +112,12 @@ export async function useShell({ access }: Cluster): Promise<void> {
     );
   for (const line of commandsOf(RECORDS))
     await ask(`shell ${line}`, async () => (await documentsOf(line)).map(withSortedProblems));
+  writeFileSync("schema.mjs", SCHEMA_MODULE);
+  await askRun("runtime", `records people import people.ndjson --schema schema.mjs#Person --json ${access}`);
+  await ask("shell del --prefix people: --yes", async () => {
+    for (const id of [1, 2]) await outputOf(`records people delete ${id}`); // if that import has worked
+    return await documentsOf("del --prefix people: --yes");
+  });
   await ask("shell exit", () => {
     useShellCommand(["exit"]);
     shell.child.stdin.write("exit\n");

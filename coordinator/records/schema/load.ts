@@ -1,0 +1,30 @@
+// Loads the module that `--schema <module>#<export>` names. jiti reads TypeScript on every version
+// of Node.js, with the imports that a bundler allows, and the `paths` of tsconfig.json.
+import { existsSync } from "node:fs";
+import path from "node:path";
+import { createJiti } from "jiti";
+import type { StandardSchema } from "../../../shared/client/schema.ts";
+import { asFields } from "../../../shared/json.ts";
+import { UsageError } from "../../../shared/usage-error.ts";
+import { exportedSchema } from "./exports.ts";
+
+/** Runs the module. @throws UsageError */
+export async function loadSchema(option: string, collection: string): Promise<StandardSchema> {
+  const [, file = option, name] = /^(.*)#([^#/\\]+)$/s.exec(option) ?? [];
+  if (!existsSync(file))
+    throw new UsageError(`--schema: there is no file ${file}`, {
+      hint: "name a module, as in --schema collections.ts#User",
+    });
+  return exportedSchema(asFields(await exportsOf(file)), { file, path: name, collection });
+}
+
+async function exportsOf(file: string): Promise<unknown> {
+  const absolute = path.resolve(file);
+  try {
+    // A cache would leave files in the application's folder, perhaps as root.
+    return await createJiti(absolute, { fsCache: false, tsconfigPaths: true }).import(absolute);
+  } catch (error) {
+    const cause = (error instanceof Error ? error.message : String(error)).replace(/\s+/g, " ").trim();
+    throw new UsageError(`--schema: ${file} failed to load: ${cause}`);
+  }
+}

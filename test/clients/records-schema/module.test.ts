@@ -1,0 +1,90 @@
+// The real command loads modules of an application, which do what such modules do.
+import fs from "node:fs";
+import path from "node:path";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { Terminal } from "../../docs/terminal.ts";
+import { longTest } from "../../support/long.ts";
+import { until } from "../../support/polling.ts";
+import { type Ended, killNodes, killProcess, startProgram } from "../../support/processes/node-process.ts";
+import { HAS_PACKAGES, PACKAGES } from "../packages.ts";
+
+const USER = "z.object({ id: z.string(), role: z.string().default('guest') })";
+const SCHEMA = `import { z } from "zod"; export const User = ${USER};`;
+const withStore = (open: string): string => `${SCHEMA}
+  import { open } from "holdfast/embedded";
+  export const kv = await ${open};
+  export const db = { people: kv.collection("users", { schema: User }) };`;
+const FILES = {
+  "first.mjs": `${withStore('open("./data")')}
+    await db.people.prepare(); await kv.putJson("users::record:1", { id: "1" }); await kv.close();`,
+  "tsconfig.json": '{ "compilerOptions": { "paths": { "@/*": ["./*"] } } }',
+  "roles.ts": 'export enum Role { Guest = "guest" }',
+  "typed.ts": `import { Role } from "@/roles"; import "./roles.js"; ${SCHEMA.replace("'guest'", "Role.Guest as string")}`,
+  "common.cjs": `const { z } = require("zod"); module.exports = { User: ${USER} };`,
+  "default.mjs": `import { z } from "zod"; export default ${USER};`,
+  "noisy.mjs": `${withStore('open("./data", { shared: true })')}
+    import { stdout } from "node:process";
+    const print = () => [console.log("a"), process.stdout.write("b"), stdout.write("c")];
+    print(); setInterval(print, 1);
+    process.env.HOLDFAST_TOKEN = "of-the-module";`,
+  "elsewhere.ts": withStore('open(":memory:").then((kv) => kv.prefix("other/"))'),
+  "exclusive.ts": withStore('open("./data")'),
+  "throws.ts": 'throw new Error("SECRET is not set");',
+  "exits.ts": "process.exit(0);",
+  "hangs.mjs": "await new Promise(() => {});",
+  "signals.mjs": `process.on("SIGINT", () => {});
+    export const User = { "~standard": { version: 1, validate: () => { console.log("running"); for (;;); } } };`,
+};
+
+describe.skipIf(!HAS_PACKAGES)("--schema", () => {
+  let terminal: Terminal;
+  const start = (option: string) =>
+    startProgram("runtime", ["records", "users", "get", "1", "--schema", option], terminal.folder);
+  const get = (option: string): Promise<Ended> => start(option).ended;
+
+  beforeAll(async () => {
+    terminal = await Terminal.open();
+    fs.symlinkSync(path.join(PACKAGES, "zod"), path.join(terminal.folder, "node_modules/zod"));
+    for (const [name, text] of Object.entries(FILES)) fs.writeFileSync(path.join(terminal.folder, name), text);
+    await terminal.run(process.execPath, ["first.mjs"]);
+  });
+  afterAll(async () => {
+    await killNodes();
+    await terminal[Symbol.asyncDispose]();
+  });
+
+  test.for(["typed.ts#User", "common.cjs#User", "default.mjs#default", "noisy.mjs", "elsewhere.ts#db.people"])(
+    "%s gives only its schema",
+    async (option) => {
+      const { code, stdout, stderr } = await get(option);
+      expect([code, stdout], stderr).toEqual([0, '{"id":"1","role":"guest"}\n']);
+    },
+  );
+
+  test.for([
+    ["missing.ts", 2, /there is no file missing.ts/],
+    ["typed.ts", 2, /exports no collection users.* #User\b/s],
+    ["elsewhere.ts#kv", 2, /#User, #db.people|#db.people, #User/],
+    ["exclusive.ts", 2, /module.*shared: true/s],
+    ["throws.ts", 2, /throws.ts failed to load: SECRET is not set/],
+    ["exits.ts", 4, /has ended the command/],
+  ] as const)("%s is refused", async ([option, code, cause]) => {
+    expect(await get(option)).toMatchObject({ code, stdout: "", stderr: expect.stringMatching(cause) as string });
+  });
+
+  test("Ctrl-C ends the command, although the module handles it", async () => {
+    const command = start("signals.mjs#User");
+    await until("the schema runs", () => command.said().includes("running"));
+    expect((await killProcess(command, "SIGINT")).signal).toBe("SIGINT");
+  });
+
+  test("a shell, which may share its process with a server, loads no module", async () => {
+    await expect(terminal.shell("echo records users check --schema throws.ts | holdfast shell")).rejects.toThrow(
+      "only works in a single command",
+    );
+  });
+
+  longTest("a module that never loads ends the command", async () => {
+    expect((await get("hangs.mjs")).stderr).toContain("has not loaded after 60 s");
+  });
+});
