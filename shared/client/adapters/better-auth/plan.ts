@@ -67,5 +67,6 @@ function boundOf(model: Model, required: Where, { sort }: Index, operators: read
   const clause = required.find(({ field, operator }) => field === sort && operators.includes(operator));
   if (!clause) return undefined;
   const value = valueOf(model, clause);
-  return (model.dates.has(clause.field) ? typeof value === "string" : Number.isFinite(value)) ? value : undefined;
+  const isDate = model.types.get(clause.field) === "date";
+  return (isDate ? typeof value === "string" : Number.isFinite(value)) ? value : undefined;
 }

@@ -32,7 +32,7 @@ export interface Model {
   readonly indexes: readonly Index[];
   /** The value of each field in a record that lacks it, such as one from before a plugin. */
   readonly defaults: Fields;
-  readonly dates: ReadonlySet<string>;
+  readonly types: ReadonlyMap<string, unknown>;
   readonly parents: readonly ForeignKey[];
   readonly children: readonly ForeignKey[];
   /** Only an owner may delete an organization, so one has to outlast an interrupted delete. */
@@ -73,7 +73,7 @@ export function modelsOf(schema: Schema, options: AuthOptions): Model[] {
       name,
       indexes,
       defaults: Object.fromEntries(fields.map(([field, about]) => [field, defaultOf(field, about)])),
-      dates: new Set(fields.filter(([, { type }]) => type === "date").map(([field]) => field)),
+      types: new Map(fields.map(([field, { type }]) => [field, type])),
       parents: keys.filter(({ child }) => child === name),
       children: keys.filter(({ parent }) => parent === name),
       isOwner: (record) => key === "member" && rolesOf(record).includes(ownerRole),

@@ -5,6 +5,7 @@ import { badRequest } from "../../../errors.ts";
 import { type Fields, isObject } from "../../../json.ts";
 import { compareKeys } from "../../../model/record.ts";
 import { quotedKey } from "../../../text.ts";
+import { typedValue } from "./affinity.ts";
 import type { Model } from "./schema.ts";
 
 export type Where = readonly CleanedWhere[];
@@ -51,9 +52,10 @@ export function equals(field: string, value: unknown): Where {
 }
 
 /** A clause's value as it would be stored. Better Auth only converts a single Date. */
-export function valueOf({ dates }: Model, { field, operator, value }: CleanedWhere): unknown {
-  if (!dates.has(field) || /^contains$|_with$/.test(operator)) return value;
+export function valueOf(model: Model, { field, operator, value }: CleanedWhere): unknown {
+  if (/^contains$|_with$/.test(operator)) return value;
   const stored = (one: unknown): unknown => {
+    if (model.types.get(field) !== "date") return typedValue(model, field, one);
     const isTime = typeof one === "string" || typeof one === "number" || one instanceof Date;
     if (!isTime) return one;
     if (Number.isNaN(new Date(one).getTime())) throw badRequest(`compare ${field} with a valid date`);
