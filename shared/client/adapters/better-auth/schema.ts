@@ -30,7 +30,7 @@ export interface Model {
   readonly name: string;
   /** The most selective come first. */
   readonly indexes: readonly Index[];
-  /** The value of each field in a record that lacks it, such as one from before a plugin. */
+  /** The constant default of each field in this deploy, or null. */
   readonly defaults: Fields;
   readonly types: ReadonlyMap<string, unknown>;
   readonly parents: readonly ForeignKey[];
