@@ -19,7 +19,13 @@ export interface Visitor {
   readonly headers: Headers;
 }
 
+export const SECRET = "only for these tests, and long enough for them";
 export const PASSWORD = "a long password";
+/** A real hash would take nearly all of the time. */
+const NO_HASH = {
+  hash: async (text: string) => text,
+  verify: async (given: Fields) => given["hash"] === given["password"],
+};
 
 /** The caller must know the type. */
 export async function importAuth<Module>(name: string): Promise<Module> {
@@ -55,6 +61,21 @@ export function times<Result>(count: number, work: (at: number) => Promise<Resul
   return mapInChunks([...Array(count).keys()], work, 50);
 }
 
+/** Creates records in transactions of 50. */
+export async function fill(
+  app: Application,
+  model: string,
+  count: number,
+  dataOf: (at: number) => object,
+): Promise<void> {
+  for (let first = 0; first < count; first += 50)
+    await app.adapter.transaction((adapter) =>
+      times(Math.min(50, count - first), (at) =>
+        adapter.create({ model, data: dataOf(first + at), forceAllowId: true }),
+      ),
+    );
+}
+
 export class Application {
   /** The token of each mail. */
   readonly mails: string[];
@@ -67,22 +88,17 @@ export class Application {
     this.mails = mails;
   }
 
-  static async start(kv: KvClient, options: object = {}): Promise<Application> {
+  static async start(kv: KvClient, { revokeSessionsOnPasswordReset, ...options }: Fields = {}): Promise<Application> {
     const { betterAuth } = await importAuth<{ betterAuth: (options: object) => Auth }>("better-auth");
     const mails: string[] = [];
     const send = async ({ token }: { token: string }): Promise<void> => void mails.push(token);
-    // A real hash would take nearly all of the time.
-    const password = {
-      hash: async (text: string) => text,
-      verify: async (given: Fields) => given["hash"] === given["password"],
-    };
     const auth = betterAuth({
       database: (await importAdapter()).holdfastAdapter(kv),
       baseURL: "http://127.0.0.1",
-      secret: "only for these tests, and long enough for them",
+      secret: SECRET,
       telemetry: { enabled: false },
       logger: { disabled: true },
-      emailAndPassword: { enabled: true, password, sendResetPassword: send },
+      emailAndPassword: { enabled: true, password: NO_HASH, sendResetPassword: send, revokeSessionsOnPasswordReset },
       emailVerification: { sendOnSignUp: true, sendVerificationEmail: send },
       user: { deleteUser: { enabled: true } },
       plugins: [

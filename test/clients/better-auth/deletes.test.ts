@@ -1,24 +1,13 @@
 // Deletes beyond one commit, and foreign keys.
 import { describe, expect, test } from "vitest";
 import { untracked } from "../../../shared/client/transactions/forgotten-tx.ts";
-import { kv, otherClient } from "../../shared/client/collections/users.ts";
-import { warned } from "../../shared/client/collections/warned.ts";
+import { ANY, kv, otherClient } from "../../shared/client/collections/users.ts";
 import { toArray } from "../../support/to-array.ts";
 import { HAS_PACKAGES } from "../packages.ts";
-import { Application, credentials, PASSWORD, times, type Visitor, whereOf } from "./application.ts";
+import { Application, credentials, fill, PASSWORD, type Visitor, whereOf } from "./application.ts";
 import { beforeCommits, useAuthStore } from "./store.ts";
 
 useAuthStore();
-
-/** Creates records in transactions of 50. */
-async function fill(app: Application, model: string, count: number, dataOf: (at: number) => object): Promise<void> {
-  for (let first = 0; first < count; first += 50)
-    await app.adapter.transaction((adapter) =>
-      times(Math.min(50, count - first), (at) =>
-        adapter.create({ model, data: dataOf(first + at), forceAllowId: true }),
-      ),
-    );
-}
 
 async function busyUser(app: Application, sessions: number): Promise<Visitor> {
   const ann = await app.signUp("ann");
@@ -36,17 +25,17 @@ function keysOf(model: string): Promise<string[]> {
   return toArray(kv.scan({ prefix: `auth.${model}::` }));
 }
 
-function withNotes(onDelete: string): Promise<Application> {
+function withNotes(onDelete: string, client = kv): Promise<Application> {
   const userId = { type: "string", defaultValue: "bob", references: { model: "user", field: "id", onDelete } };
-  return Application.start(kv, { plugins: [{ id: "notes", schema: { note: { fields: { userId } } } }] });
+  return Application.start(client, { plugins: [{ id: "notes", schema: { note: { fields: { userId } } } }] });
 }
 
 describe.skipIf(!HAS_PACKAGES)("deletes", () => {
-  test("a user with 2,000 sessions goes last, and can sign in to repeat an interrupted delete", async () => {
+  test("a user with 5,000 sessions goes last, and can sign in to repeat an interrupted delete", async () => {
     const app = await Application.start(kv);
-    const { headers } = await busyUser(app, 2_000);
-    await interrupt(2, () => app.call("deleteUser", { body: {}, headers }));
-    expect(await app.count("session")).toBeLessThan(2_000);
+    const { headers } = await busyUser(app, 5_000);
+    await interrupt(3, () => app.call("deleteUser", { body: {}, headers }));
+    expect(await app.count("session")).toBeLessThan(5_000);
     const again = await app.signIn("ann");
     await app.call("deleteUser", { body: {}, headers: again.headers });
     for (const model of ["user", "account", "session"]) expect(await keysOf(model)).toEqual([]);
@@ -62,7 +51,7 @@ describe.skipIf(!HAS_PACKAGES)("deletes", () => {
     await fill(app, "member", 99, (at) => ({ organizationId, userId: `u${at}`, createdAt: new Date(at) }));
     await fill(app, "teamMember", 99, (at) => ({ teamId, userId: `u${at}` }));
     const remove = (): Promise<unknown> => app.call("deleteOrganization", { body: { organizationId }, headers });
-    await interrupt(2, remove);
+    await interrupt(3, remove);
     expect(await app.count("member")).toBeLessThan(100);
     await remove();
     for (const model of ["organization", "member", "team", "teamMember"]) expect(await keysOf(model)).toEqual([]);
@@ -88,18 +77,48 @@ describe.skipIf(!HAS_PACKAGES)("deletes", () => {
     expect(await app.count("session")).toBe(1);
   });
 
-  test.for([false, true])("a session from during the delete does not work (the sweep fails: %s)", async (fails) => {
-    const [app, other] = [await Application.start(kv), await Application.start(otherClient())];
-    const { id } = await app.signUp("ann");
-    let late: Visitor | undefined;
+  test.for([1, 200])("the commit that deletes a user with %i sessions leaves none from meanwhile", async (sessions) => {
+    const app = await Application.start(kv);
+    const { id } = await busyUser(app, sessions);
+    const records = otherClient().collection("auth.session", { schema: ANY as never });
     using _ = beforeCommits(async (commit) => {
-      if (commit === 1) late = await untracked(() => other.signIn("ann"));
-      else if (fails) throw new Error("interrupted");
+      // Like a sign-in that was already on its way, this waits for no reservation.
+      if (commit <= 6) await untracked(() => records.insert({ userId: id } as never));
+      if (!(await kv.get(`auth.user::record:${id}`))) throw new Error("the process has died");
     });
     await app.adapter.delete({ model: "user", where: whereOf({ id }) });
-    expect(await app.count("session")).toBe(fails ? 1 : 0);
-    expect(warned()).toEqual(fails ? ["AUTH_ORPHANS"] : []);
-    expect(await other.userOf(late!)).toBeUndefined();
+    for (const model of ["user", "session"]) expect(await keysOf(model)).toEqual([]);
+  });
+
+  test.for(["before", "after"])("restrict sees a child that is created %s the last list", async (when) => {
+    const [app, other] = [await withNotes("restrict"), await withNotes("restrict", otherClient())];
+    const { id } = await app.signUp("ann");
+    const addNote = (): Promise<unknown> => untracked(() => other.create("note", { userId: id }));
+    using _ = beforeCommits(() => when === "after" && addNote());
+    const deleted = app.adapter.transaction(async (adapter) => {
+      await adapter.delete({ model: "user", where: whereOf({ id }) });
+      if (when === "before") await addNote();
+    });
+    await expect(deleted).rejects.toThrow("note.userId refers to this record");
+    expect([await app.count("user"), await app.count("note")]).toEqual([1, 1]);
+  });
+
+  test("a transaction may delete a parent, and create it again with a child", async () => {
+    const app = await withNotes("cascade");
+    const { id } = await app.signUp("ann");
+    await app.adapter.transaction(async (adapter) => {
+      await adapter.delete({ model: "user", where: whereOf({ id }) });
+      await adapter.create({ model: "user", data: { id, ...credentials("ann") }, forceAllowId: true });
+      await adapter.create({ model: "note", data: { userId: id } });
+    });
+    expect([await app.count("session"), await app.count("note")]).toEqual([0, 1]);
+  });
+
+  test("users with more lists of children than a commit can validate go in several", async () => {
+    const app = await Application.start(kv);
+    await fill(app, "user", 70, (at) => credentials(`u${at}`));
+    expect(await app.adapter.deleteMany({ model: "user", where: [] })).toBe(70);
+    expect(await keysOf("user")).toEqual([]);
   });
 
   test("a sign-in fails if its user is deleted before its commit", async () => {

@@ -13,10 +13,10 @@ export function useAuthStore(): void {
 }
 
 /** Calls `step` with the number of each commit of `kv.transaction`, from 1, before it is sent. */
-export function beforeCommits(step: (commit: number) => unknown): Disposable {
-  const transaction = kv.transaction.bind(kv);
+export function beforeCommits(step: (commit: number) => unknown, client = kv): Disposable {
+  const transaction = client.transaction.bind(client);
   let commits = 0;
-  return vi.spyOn(kv, "transaction").mockImplementation((work) =>
+  return vi.spyOn(client, "transaction").mockImplementation((work) =>
     transaction(async (tx: Transaction) => {
       const result = await work(tx);
       await step(++commits);
