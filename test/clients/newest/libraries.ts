@@ -6,7 +6,7 @@ export const TRIED: Readonly<Record<string, readonly string[]>> = {
   "@fastify/session": ["@fastify/session", "@fastify/cookie"],
   "@nest-lab/throttler-storage-redis": ["@nest-lab/throttler-storage-redis", "@nestjs/throttler"],
   "Apollo Server": ["@apollo/server", "graphql"],
-  "Better Auth": ["better-auth", "@better-auth/test-utils"],
+  "Better Auth": ["better-auth", "@better-auth/api-key", "@better-auth/test-utils"],
   "bull-board": ["@bull-board/api", "@bull-board/express"],
   "express-session": ["express-session", "@types/express-session"],
   "hono-rate-limiter": ["hono-rate-limiter", "hono"],
