@@ -1,13 +1,19 @@
 // Starts, configurations, and changes of them.
 import { describe, expect, test, vi } from "vitest";
-import { kv, otherClient } from "../../shared/client/collections/users.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { ANY, aroundCommits, kv, otherClient } from "../../shared/client/collections/users.ts";
 import { toArray } from "../../support/to-array.ts";
 import { HAS_PACKAGES } from "../packages.ts";
 import { startSmallCluster } from "../small-cluster.ts";
-import { Application, importAdapter, PASSWORD, plugin, whereOf } from "./application.ts";
+import { Application, importAdapter, PASSWORD, plugin, times, whereOf } from "./application.ts";
 import { useAuthStore } from "./store.ts";
 
 useAuthStore();
+
+function withCredits(about: object, client = kv): Promise<Application> {
+  const credits = { type: "number", required: false, index: true, ...about };
+  return Application.start(client, { user: { additionalFields: { credits } } });
+}
 
 describe.skipIf(!HAS_PACKAGES)("an application", () => {
   test("is told that numeric ids, options, a promise and an old Better Auth do not work", async () => {
@@ -37,6 +43,48 @@ describe.skipIf(!HAS_PACKAGES)("an application", () => {
     await expect(newer.create("user", { username: "annie" })).rejects.toThrow("the same username");
     await old.call("deleteUser", { body: {}, headers: ann.headers });
     expect(await toArray(kv.scan({ prefix: "auth.user::" }))).toEqual([]);
+  });
+
+  test.for([
+    [5, 0],
+    [5, undefined],
+    [undefined, 5],
+  ])("changes a default from %s to %s only for new users", async ([first, second]) => {
+    const ann = await (await Application.start(kv)).signUp("ann");
+    await (await withCredits({ defaultValue: first })).count("user", { credits: 1 });
+    const definition = await kv.get("auth.user:definition~00");
+    const app = await withCredits({ defaultValue: second });
+    expect(await app.userOf(ann)).toMatchObject({ credits: first ?? null });
+    expect(await app.userOf(await app.signUp("bob"))).toMatchObject({ credits: second ?? null });
+    for (const credits of [first ?? null, second ?? null]) expect(await app.count("user", { credits })).toBe(1);
+    expect(await kv.get("auth.user:definition~00")).toEqual(definition);
+  });
+
+  test("agrees on the first default with a deploy that starts concurrently", async () => {
+    const ann = await (await Application.start(kv)).signUp("ann");
+    const apps = await times(5, (defaultValue) => withCredits({ defaultValue }));
+    const users = await times(5, (at) => apps[at]!.userOf(ann));
+    expect(new Set(users.map((user) => user!["credits"])).size).toBe(1);
+  });
+
+  test.for(["FORBIDDEN", "DISK_FULL"] as const)("checks sessions if a new default fails with %s", async (code) => {
+    const ann = await (await Application.start(kv)).signUp("ann");
+    const app = await withCredits(
+      { defaultValue: 5 },
+      aroundCommits(() => Promise.reject(new KvError(code, "refused"))),
+    );
+    expect(await app.userOf(ann)).toMatchObject({ credits: 5 });
+  });
+
+  test("stores numeric text as a number, and reads that of 0.8.0 as one", async () => {
+    const app = await withCredits({});
+    const ann = await app.signUp("ann", { credits: "42" });
+    const users = kv.collection("auth.user", { schema: ANY as never });
+    expect(await users.get(ann.id)).toMatchObject({ credits: 42 });
+    await app.call("updateUser", { body: { credits: "43" }, headers: ann.headers });
+    expect(await app.count("user", { credits: 43 })).toBe(1);
+    await users.update(ann.id, { credits: "7" } as never);
+    expect(await app.userOf(ann)).toMatchObject({ credits: 7 });
   });
 
   test("renames models and fields", async () => {
