@@ -1,5 +1,6 @@
 // The commits that a client of an embedded store is running. Its scans read the store directly, and
 // would overtake them. So a scan waits for the earlier ones that change a key in its range.
+// Those of transactions and collections promise no such order (C23), and are not added.
 import { GenerationalMap } from "../../generational-map.ts";
 import { partitionKeyOf } from "../../model/hash.ts";
 import { compareKeys } from "../../model/record.ts";
@@ -38,7 +39,8 @@ export class RunningCommits {
 
   delete(request: AtomicRequest): void {
     if (this.#unindexed.delete(request)) return;
-    const commit = this.#indexed.get(request) as Commit;
+    const commit = this.#indexed.get(request);
+    if (!commit) return;
     this.#indexed.delete(request);
     for (const { key } of request.changes) {
       const partition = partitionKeyOf(key) ?? "";

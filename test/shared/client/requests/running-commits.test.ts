@@ -1,7 +1,8 @@
 // The order of commits and scans in a client of an embedded store.
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { open } from "../../../../coordinator/embedded/embedded.ts";
 import type { KvClient } from "../../../../shared/client/client.ts";
+import { OperationRunner } from "../../../../shared/client/requests/operation.ts";
 import { RunningCommits } from "../../../../shared/client/requests/running-commits.ts";
 import type { AtomicRequest } from "../../../../shared/protocol/atomic.ts";
 import { PATIENT } from "../../../support/patient.ts";
@@ -27,6 +28,16 @@ test("on open, a scan sees the client's commits that were not awaited", async ()
     expect(await read(kv)).toBe(2);
     await Promise.all(commits);
   }
+});
+
+test("on open, a scan does not wait for the commit of a transaction", async () => {
+  await using kv = await open(":memory:", PATIENT);
+  using runs = vi.spyOn(OperationRunner.prototype, "run");
+  const commit = kv.transaction(async (tx) => tx.put("cart~tea", ""));
+  while (runs.mock.calls.length === 0) await Promise.resolve();
+  expect((await kv.scanPage({ prefix: "cart~" })).keys).toEqual([]);
+  await commit;
+  expect((await kv.scanPage({ prefix: "cart~" })).keys).toEqual(["cart~tea"]);
 });
 
 test.for([
