@@ -26,6 +26,16 @@ const LARGE = "x".repeat(70_000);
 /** With it, the write of a single key reaches the node in a line. */
 const IN_LINE = { report: true };
 
+/** Its large value is in another slot, so the node does not refuse calls for the others. */
+const JOURNALED = {
+  op: "atomic",
+  changes: [
+    { op: "put", key: KEY, value: "1" },
+    { op: "put", key: "p~1", value: "1" },
+    { op: "put", key: "other", value: LARGE },
+  ],
+};
+
 function commitOf(value: string, keys = [KEY], fields: Message = {}): Message {
   return { op: "atomic", changes: keys.map((key) => ({ op: "put", key, value, ...fields })) };
 }
@@ -41,6 +51,14 @@ function reopen(cluster: ScriptedCluster): void {
 function replace(cluster: ScriptedCluster, { version }: Message): unknown {
   cluster.world.runFor(100);
   return resultOf(cluster.ask({ op: "put", key: KEY, value: "next", ifVersion: version, ...IN_LINE }));
+}
+
+/** The keys of a scan that begins a moment before `release`. */
+function scanBefore(cluster: ScriptedCluster, release: () => void): unknown {
+  const answer = cluster.send({ op: "scan", prefix: "p~", timeoutMs: 30_000 });
+  cluster.world.runFor(100);
+  release();
+  return answer()["keys"];
 }
 
 function onStalledDisk(request: Message): Script {
@@ -155,6 +173,43 @@ export const ALONE_SCRIPTS: Scripts = {
     },
     withRule: "asks the leader",
     withoutRule: [],
+  },
+
+  Q5: {
+    ...EMBEDDED,
+    run(cluster) {
+      const release = cluster.hold(writes({ key: "p~1" }));
+      cluster.must(JOURNALED);
+      return scanBefore(cluster, release);
+    },
+    withRule: ["p~1"],
+    withoutRule: [],
+  },
+
+  "Q5-recovered": {
+    ...EMBEDDED,
+    run(cluster) {
+      const deliver = cluster.drop(writes({ key: "p~1" }));
+      cluster.must(JOURNALED);
+      const release = cluster.hold(step("list"));
+      reopen(cluster);
+      deliver();
+      return scanBefore(cluster, release);
+    },
+    withRule: ["p~1"],
+    withoutRule: [],
+  },
+
+  "Q5-expired": {
+    ...EMBEDDED,
+    run(cluster) {
+      cluster.drop(expirySweep);
+      cluster.put("1", { ttlMs: 100 });
+      cluster.world.runFor(200);
+      return cluster.must({ op: "scan", prefix: KEY })["keys"];
+    },
+    withRule: [],
+    withoutRule: [KEY],
   },
 
   "T15-cache": {
