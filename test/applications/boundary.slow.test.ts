@@ -194,6 +194,11 @@ describe("at a coordinator", () => {
     await expectForbidden(blog, { op: "put", key: LARGE, value: { base64: "AAAA".repeat(10_000) } });
   });
 
+  test("a scan cannot ask for the keys that its values name", async () => {
+    for (const field of ["follow", "guard"])
+      await expectForbidden(blog, { op: "scan", prefix: "blog/posts~", values: true, [field]: "shop/a" });
+  });
+
   test("scans page through its own keys, and no cursor or range leads to others", async () => {
     for (const scan of [{ prefix: "blog/" }, { prefix: "blog/posts~" }, { prefix: "blog/posts~", reverse: true }]) {
       const keys: unknown[] = [];

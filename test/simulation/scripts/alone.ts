@@ -61,6 +61,13 @@ function scanBefore(cluster: ScriptedCluster, release: () => void): unknown {
   return answer()["keys"];
 }
 
+/** The values that come with an index entry that names `KEY`. */
+function followed(cluster: ScriptedCluster): unknown {
+  cluster.must({ op: "put", key: "index~1", value: KEY });
+  const page = cluster.must({ op: "scan", prefix: "index~", values: true, follow: "", guard: "index~1" });
+  return (page["followed"] as Message)["texts"];
+}
+
 function onStalledDisk(request: Message): Script {
   return {
     ...EMBEDDED,
@@ -210,6 +217,30 @@ export const ALONE_SCRIPTS: Scripts = {
     },
     withRule: [],
     withoutRule: [KEY],
+  },
+
+  Q6: {
+    ...EMBEDDED,
+    run(cluster) {
+      cluster.put("old");
+      cluster.drop(writes({ key: KEY }));
+      cluster.must(JOURNALED);
+      return followed(cluster);
+    },
+    withRule: [],
+    withoutRule: ["old"],
+  },
+
+  "Q6-expired": {
+    ...EMBEDDED,
+    run(cluster) {
+      cluster.drop(expirySweep);
+      cluster.put("old", { ttlMs: 100 });
+      cluster.world.runFor(200);
+      return followed(cluster);
+    },
+    withRule: [],
+    withoutRule: ["old"],
   },
 
   "T15-cache": {

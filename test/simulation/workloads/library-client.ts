@@ -11,13 +11,25 @@ import type { World } from "../world/world.ts";
 
 /** Starts the process. */
 export function libraryClient(world: World, process: Process, timeoutMs?: number): KvClient {
+  return new KvClient(finderOf(world, process), { timeoutMs });
+}
+
+/** In an embedded store, it acts as a guest: it shares the store, and cannot call the node. */
+export function guestClient(world: World, process: Process, timeoutMs?: number): KvClient {
+  const store = { reach: async () => undefined, release: async () => {} };
+  return new KvClient(finderOf(world, process, world.isEmbedded ? { store } : {}), { timeoutMs });
+}
+
+function finderOf(world: World, process: Process, own?: ConstructorParameters<typeof LeaderFinder>[3]): LeaderFinder {
   process.start();
   const connect = async (address: string): Promise<SessionConnection> =>
     await connectTo(world.network, process, address);
-  const finder = new LeaderFinder([...world.coordinators.keys()], {}, (address, options) =>
-    openSession(address, { ...options, connect }),
+  return new LeaderFinder(
+    [...world.coordinators.keys()],
+    {},
+    (address, options) => openSession(address, { ...options, connect }),
+    own,
   );
-  return new KvClient(finder, { timeoutMs });
 }
 
 function connectTo(network: Network, process: Process, address: string): Promise<SessionConnection> {

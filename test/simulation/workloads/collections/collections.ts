@@ -10,7 +10,7 @@ import { Process } from "../../world/process.ts";
 import { between, chance, pick, type Random } from "../../world/random.ts";
 import type { World } from "../../world/world.ts";
 import type { Application, ApplicationContext } from "../application.ts";
-import { libraryClient } from "../library-client.ts";
+import { guestClient } from "../library-client.ts";
 import { type Deploy, Deploys } from "./deploys.ts";
 import { asResult, insist } from "./library-calls.ts";
 import { type Instance, instanceOf, OWN_INDEXES, RELEASES } from "./releases.ts";
@@ -44,7 +44,7 @@ export class CollectionUsers implements Application {
   begin(kv: KvClient, number: number, random: Random): () => Promise<void> {
     return async () => {
       const world = this.#world;
-      await using second = libraryClient(world, new Process(`client ${number + 1}`, world.timers), 2_000);
+      await using second = guestClient(world, new Process(`client ${number + 1}`, world.timers), 2_000);
       await live(world, [kv, second], random);
     };
   }
