@@ -200,3 +200,20 @@ test("finding expired keys visits only those whose first expiry has passed", () 
   expect(expiryOf.mock.calls.length).toBeLessThan(15);
   expect(queue.expired(10_000, KEYS, expiryOf)).toHaveLength(KEYS - 1);
 });
+
+test("a range that a scan has found empty is skipped, until any layer has a key in it", async () => {
+  const range = { from: keyOf(5), to: keyOf(7), leavesOut: ZERO };
+  put(1, value(1));
+  expect(registers.mayHold(SLOT, range)).toBe(true);
+  registers.scan(SLOT, { ...range, since: [9, 9] }, 1); // does not read the table
+  registers.scan(SLOT, { ...range, to: keyOf(6) }, 1);
+  expect(registers.mayHold(SLOT, range)).toBe(true);
+  registers.scan(SLOT, range, 1);
+  expect(registers.mayHold(SLOT, range)).toBe(false);
+  put(6, value(2));
+  expect(registers.mayHold(SLOT, range)).toBe(true);
+  await table.commit({ changes: tableChanges(registers.rotate()) });
+  expect(registers.mayHold(SLOT, range)).toBe(true);
+  registers.dropImmutable();
+  expect(registers.mayHold(SLOT, range)).toBe(true);
+});
