@@ -34,6 +34,12 @@ test.for([
   expect(await followAdvice(after)).toEqual([0]);
 });
 
+test("an import without --tenant mentions them, unless it joins records without one", async () => {
+  await users.tenant("acme").insert(ANN);
+  expect((await run("records users import -", JSON.stringify(ANN))).errors).toContain("need --tenant");
+  expect((await run("records users import -", JSON.stringify(ANN))).errors).not.toContain("tenant");
+});
+
 test("a search ends at its limits, and says so", async () => {
   for (const tenant of ["a", "b"])
     await users.tenant(tenant).insertMany(Array.from({ length: 600 }, () => ({ age: 1 })));

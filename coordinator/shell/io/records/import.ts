@@ -11,6 +11,7 @@ import { countOf, escaped, safeText } from "../../text.ts";
 import type { Action } from "./action.ts";
 import { type ImportPlan, planImport, type PlannedRow } from "./import-plan.ts";
 import { noteMissingSchema } from "./schema.ts";
+import { mentionTenants } from "./tenants.ts";
 
 /** After an interruption, the outcome of this many rows is unknown. */
 const BATCH_ROWS = 1_000;
@@ -49,8 +50,10 @@ export async function importRecords(action: Action): Promise<Reply> {
 async function warnFirst(action: Action, { rows, withoutId, hasDoubts }: ImportPlan): Promise<void> {
   const { context, target, collection, args } = action;
   noteMissingSchema(action);
-  if (target.tenant !== undefined && rows.length > 0 && !(await context.retry(() => collection.hasRecords())))
-    context.warn(escaped(`Note: the tenant ${quotedKey(target.tenant)} has no records in ${target.name} yet.`));
+  if (rows.length > 0 && !(await context.retry(() => collection.hasRecords()))) {
+    if (target.tenant === undefined) await mentionTenants(action);
+    else context.warn(escaped(`Note: the tenant ${quotedKey(target.tenant)} has no records in ${target.name} yet.`));
+  }
   if (withoutId > 0)
     context.warn(`Warning: a second import can double the ${countOf(withoutId, "row")} without an id.`);
   if (!hasDoubts || !context.isInteractive || context.json || "yes" in args.options) return;
