@@ -4,7 +4,7 @@
 // They are only valid until the next scan, because a list has to read them after its entries (I4,
 // I5). For the same reason, scans must not overlap, as those of several groups would.
 import type { ScanAnswer } from "../../../protocol/client-messages.ts";
-import { type Follower, following } from "../../requests/follow.ts";
+import { type Prefetcher, withPrefetcher } from "../../requests/prefetcher.ts";
 import { definitionKey, recordPrefix } from "../format.ts";
 import type { Store } from "../store.ts";
 import { PlainView, type QueryView, type Scanner, type Value } from "../views.ts";
@@ -18,15 +18,15 @@ export function prefetching(store: Store, view: QueryView, scope: string): Query
   return new PrefetchingView(view, prefix, fields);
 }
 
-class PrefetchingView implements QueryView, Follower {
+class PrefetchingView implements QueryView, Prefetcher {
   readonly copy: number;
   readonly probes: readonly QueryView[];
-  readonly fields: Follower["fields"];
+  readonly fields: Prefetcher["fields"];
   readonly #view: PlainView;
   readonly #clientPrefix: string;
   readonly #values = new Map<string, Value>();
 
-  constructor(view: PlainView, clientPrefix: string, fields: Follower["fields"]) {
+  constructor(view: PlainView, clientPrefix: string, fields: Prefetcher["fields"]) {
     this.copy = view.copy;
     this.probes = view.probes;
     this.fields = fields;
@@ -38,7 +38,7 @@ class PrefetchingView implements QueryView, Follower {
     return {
       scanPage: (options) => {
         this.#values.clear();
-        return this.#view.scanner().scanPage(following(options, this));
+        return this.#view.scanner().scanPage(withPrefetcher(options, this));
       },
     };
   }

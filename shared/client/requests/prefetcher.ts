@@ -2,19 +2,19 @@
 // of unordered.ts, it is a symbol, which passes through `scanPage` and its checks.
 import type { ScanAnswer } from "../../protocol/client-messages.ts";
 
-const FOLLOWER = Symbol("follower");
+const PREFETCHER = Symbol("prefetcher");
 
 /** All its keys include the client's prefix. */
-export interface Follower {
+export interface Prefetcher {
   readonly fields: { readonly follow: string; readonly guard: string };
   /** Called before the page is returned, unless that was read locally. */
   received(page: ScanAnswer): void;
 }
 
-export function following<Options extends object>(options: Options, follower: Follower): Options {
-  return { ...options, [FOLLOWER]: follower };
+export function withPrefetcher<Options extends object>(options: Options, prefetcher: Prefetcher): Options {
+  return { ...options, [PREFETCHER]: prefetcher };
 }
 
-export function followerOf(options: object): Follower | undefined {
-  return (options as { readonly [FOLLOWER]?: Follower })[FOLLOWER];
+export function prefetcherOf(options: object): Prefetcher | undefined {
+  return (options as { readonly [PREFETCHER]?: Prefetcher })[PREFETCHER];
 }
