@@ -157,6 +157,18 @@ describe.skipIf(!HAS_PACKAGES)("against a session in another process", () => {
     await REVOCATIONS[revocation]!(victim);
   });
 
+  test("a ban wins against a user with the largest image", async () => {
+    const victim = await newVictim();
+    const where = whereOf({ id: victim.id });
+    let length = 1024 * 1024 - 2_048;
+    for (let step = 1_024; step >= 1; step /= 2)
+      await app.adapter.update({ model: "user", where, update: { image: "x".repeat(length + step) } }).then(
+        () => (length += step),
+        (error: unknown) => expect(error).toMatchObject({ code: "TOO_LARGE" }),
+      );
+    await REVOCATIONS["a ban"]!(victim);
+  });
+
   test("check finds nothing afterwards", async () => {
     for (const model of ["user", "account", "session", "member", "apikey", "verification"])
       expect(await kv.collection(`auth.${model}`, { schema: ANY as never }).check()).toEqual([]);
