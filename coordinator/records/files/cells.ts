@@ -54,7 +54,11 @@ export function readCell(cell: string, column: Column, mark: DecimalMark | undef
   if (!field) return { value: undefined };
   const isText = field.types.has("text");
   if ((isText ? cell : cell.trim()) !== "") return readText(textIn(cell), field, column, mark);
-  if (field.isOptional) return { value: undefined };
+  if (field.isOptional) {
+    if (field.outputOf?.(undefined) !== undefined) column.assume("empty cells get the schema's default");
+    else if (field.types.has("null")) column.assume("empty cells are read as absent, not as null");
+    return { value: undefined };
+  }
   if (field.types.has("null")) return { value: null };
   return isText && !field.hasOnlyDays ? { value: "" } : { problem: "is empty, but the field needs a value" };
 }

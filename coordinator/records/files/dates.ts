@@ -110,7 +110,9 @@ function readUnixTime(time: number, column: DateColumn): Reading {
 
 function provedOf(one: DateHabit, other: DateHabit, { habits, assume }: DateColumn): DateHabit | Problem | undefined {
   if (habits.has(one) && habits.has(other))
-    return { problem: `is in a column with both ${habits.get(one)} and ${habits.get(other)}: ${ADVICE}` };
+    return {
+      problem: `is in a column with both ${habits.get(one)} and ${habits.get(other)}, which look like ${one} and ${other}: ${ADVICE}`,
+    };
   const proved = [one, other].find((habit) => habits.has(habit));
   if (proved) assume(`dates are read as ${proved}`);
   return proved;

@@ -1,7 +1,7 @@
 // Says why a schema has refused a record. The library's own errors omit the schema's messages,
 // which may quote a secret, but the user of a command can read the record anyway.
 import type { RecordKey } from "../../../shared/client/collections/format.ts";
-import { decode } from "../../../shared/client/collections/record-codec.ts";
+import { DATE_ADVICE, decode } from "../../../shared/client/collections/record-codec.ts";
 import { isSameJson } from "../../../shared/client/collections/values/trees.ts";
 import type { StandardSchema } from "../../../shared/client/schema.ts";
 import { KvError } from "../../../shared/errors.ts";
@@ -29,7 +29,9 @@ export function objectionTo(schema: StandardSchema, at: RecordKey, text: string)
   const [record, stored] = [recordOrRefusal(schema, at, text), fieldsIn(text)];
   if (record instanceof KvError) return causeOfRefusal(record);
   const changed = Object.keys(record).filter((name) => !isSameJson(record[name], stored[name]));
-  return changed.length > 0 ? `the schema changes ${changed.join(", ")}, so call rewrite()` : undefined;
+  return changed.length > 0
+    ? `the schema changes ${changed.join(", ")}, so call rewrite(), or update it with --schema`
+    : undefined;
 }
 
 function recordOrRefusal(schema: StandardSchema, at: RecordKey, text: string): Fields | KvError {
@@ -42,5 +44,6 @@ function recordOrRefusal(schema: StandardSchema, at: RecordKey, text: string): F
 }
 
 function issueText({ path, message }: Issue): string {
-  return path.length === 0 ? message : `${path.join(".")}: ${message}`;
+  const advice = /expected date\b/i.test(message) ? ` (${DATE_ADVICE})` : "";
+  return (path.length === 0 ? message : `${path.join(".")}: ${message}`) + advice;
 }

@@ -22,6 +22,11 @@ type Chunks = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 const NOT_TEXT: readonly (readonly [start: readonly number[], what: string, hint: string])[] = [
   [[0x1f, 0x8b], "the file is compressed with gzip", "unpack it on the way: zcat file.gz | ./runtime import -"],
   [
+    [...Buffer.from("SQLite format 3\0")],
+    "the file is a database of SQLite",
+    "export a table: sqlite3 -json app.db 'select * from users'",
+  ],
+  [
     [0x50, 0x4b, 0x03, 0x04],
     "the file is a spreadsheet or a ZIP archive",
     "save it as CSV (UTF-8) in the spreadsheet, or unpack it",

@@ -47,6 +47,15 @@ describe.skipIf(!HAS_PACKAGES)("import", () => {
     }
   });
 
+  test.for([
+    ["z.boolean().nullable().default(true)", "id,it\n1,", "empty cells get the schema's default: it"],
+    ["z.string().nullish()", "id,it\n1,", "read as absent, not as null: it"],
+    ["z.date()", "id,it\n1,2030-12-31", "as z.coerce.date() does"],
+    ["z.string()", "SQLite format 3\0\0", "export a table"],
+  ])("under %s, %j says: %s", async ([field, input, text]) => {
+    expect((await runWith(zod(`it: ${field}`), "import -", input)).errors).toContain(text);
+  });
+
   test("a spreadsheet's file loads exactly, or is refused, although the schema would coerce anything", async () => {
     const schema = zod(`name: z.string(), phone: z.coerce.string(), age: z.coerce.number(),
       active: z.coerce.boolean(), createdAt: z.coerce.date(), born: z.iso.date(), tags: z.array(z.string())`);
