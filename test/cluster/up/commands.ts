@@ -99,7 +99,7 @@ export async function killAll(): Promise<void> {
   });
 }
 
-function unlessGone<T>(use: () => T): T | undefined {
+export function unlessGone<T>(use: () => T): T | undefined {
   try {
     return use();
   } catch {
