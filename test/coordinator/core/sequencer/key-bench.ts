@@ -1,7 +1,7 @@
 // A whole sequencer with one key, on three replicas that hold it and answer when a test says so.
 import { Journals } from "../../../../coordinator/core/transactions/journals.ts";
 import type { OpListener } from "../../../../coordinator/core/replicas/link.ts";
-import type { EpochOptions } from "../../../../coordinator/core/epoch.ts";
+import type { Epoch, EpochOptions } from "../../../../coordinator/core/epoch.ts";
 import type { Outcome, ReadOperation, WriteOperation } from "../../../../coordinator/core/sequencer/operation.ts";
 import { Sequencer } from "../../../../coordinator/core/sequencer/sequencer.ts";
 import type { Slot } from "../../../../coordinator/core/sequencer/slot.ts";
@@ -32,6 +32,7 @@ export function at(number: number, value: string | null, more: Partial<ReadResul
 }
 
 export class KeyBench {
+  readonly epoch: Epoch;
   readonly timers = new Timers(0);
   readonly slot: Slot;
   readonly sequencer: Sequencer;
@@ -55,6 +56,7 @@ export class KeyBench {
     };
     // The versions of this leader are higher than what the replicas hold.
     const { slot, epoch } = oneSlot(nodes, this.timers, { number: 3, ...options });
+    this.epoch = epoch;
     this.slot = slot;
     this.sequencer = new Sequencer(
       epoch,

@@ -1,5 +1,8 @@
 // What a read returns, depending on what three replicas hold and which of them answer.
 import { expect, test } from "vitest";
+import { ownRead } from "../../../../coordinator/core/sequencer/operation.ts";
+import { repairRead } from "../../../../coordinator/core/sequencer/repair-read.ts";
+import { KvError } from "../../../../shared/errors.ts";
 import type { ReadResult } from "../../../../shared/protocol/node-messages.ts";
 import type { NodeId } from "../../../../shared/model/record.ts";
 import { at, DEADLINE_MS, KeyBench } from "./key-bench.ts";
@@ -179,4 +182,12 @@ test("a replica is asked again after a refusal, but not while it still owes the 
   bench.refuse("A", "LOST");
   bench.after(DEADLINE_MS / 2);
   expect(bench.reading).toBe("BCA");
+});
+
+test("a read repair that begins after the leadership has ended fails, so that repair answers", () => {
+  const { epoch } = new KeyBench([5, 4, 3].map((version) => at(version, "v")));
+  epoch.ticks.end(() => new KvError("NOT_LEADER", "deposed"));
+  const outcomes: unknown[] = [];
+  repairRead(epoch, ownRead({ key: "k", slot: 0 }, 0)).whenDone((outcome) => outcomes.push(outcome));
+  expect(outcomes).toMatchObject([{ error: { code: "NOT_LEADER" } }]);
 });
