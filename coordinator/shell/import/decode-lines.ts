@@ -22,7 +22,7 @@ type Chunks = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 const NOT_TEXT: readonly (readonly [start: readonly number[], what: string, hint: string])[] = [
   [[0x1f, 0x8b], "the file is compressed with gzip", "unpack it on the way: zcat file.gz | ./runtime import -"],
   [
-    [...Buffer.from("SQLite format 3\0")],
+    [...new TextEncoder().encode("SQLite format 3\0")],
     "the file is a database of SQLite",
     "export a table: sqlite3 -json app.db 'select * from users'",
   ],

@@ -29,8 +29,7 @@ async function repeat(send, signal) {
   }
 }
 
-process.on("disconnect", () => process.exit());
-process.on("message", async ({ cookie, calls = {} }) => {
+async function replaceLoops({ cookie, calls = {} }) {
   running?.abort();
   await Promise.all(loops.splice(0));
   running = new AbortController();
@@ -40,5 +39,8 @@ process.on("message", async ({ cookie, calls = {} }) => {
     for (let loop = 0; loop < LOOPS_PER_CALL; loop++) loops.push(repeat(send, running.signal));
   }
   process.send("done");
-});
+}
+
+process.on("disconnect", () => process.exit());
+process.on("message", (message) => void replaceLoops(message));
 process.send("ready");
