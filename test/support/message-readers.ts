@@ -26,6 +26,7 @@ const ALLOWED: Readonly<Record<string, Readonly<Record<string, number>>>> = {
     "coordinator/embedded/ports.ts": 1,
     "coordinator/http/routes.ts": 1,
     "coordinator/http/validation.ts": 1,
+    "coordinator/records/schema/refusals.ts": 1,
     "coordinator/redis/lua/thread.ts": 1,
     "coordinator/server/etcd/gateway.ts": 1,
     "coordinator/shell/import/read-entries.ts": 1,
