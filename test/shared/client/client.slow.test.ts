@@ -118,7 +118,7 @@ test("every write has its own operation id", async () => {
   await Promise.all([kv.put("a", "1"), kv.put("a", "1"), kv.delete("a")]);
   const ids = server.asked.map(({ message }) => message["operation"] as string);
   expect(new Set(ids).size).toBe(3);
-  for (const id of ids) expect(id).toMatch(/^[0-9a-f-]{36}#\d+$/);
+  for (const id of ids) expect(id).toMatch(/^[\w-]{16}#\d+$/);
   expect(server.asked.every(({ message }) => message["firstEpoch"] === undefined)).toBe(true);
 });
 

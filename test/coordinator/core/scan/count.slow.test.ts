@@ -103,7 +103,9 @@ test("a count stays exact while its slot moves, and continues under a new leader
     const countUntilDone = (): boolean => (expect(count(cluster)).toBe(200), isDone);
     while (!countUntilDone());
   }
-  for (const n of [0, 50, 100]) cluster.must({ op: "put", key: keyOf(n), value: "not cached" });
+  // A few writes would only correct the cached parts.
+  for (let round = 0; round < 130; round++)
+    for (const n of [0, 50, 100]) cluster.must({ op: "put", key: keyOf(n), value: "not cached" });
   cluster.delay(5, ({ message }) => JSON.stringify(message).includes("countAt"));
   const { count: first, cursor } = cluster.must({ ...COUNT, timeoutMs: 1 });
   expect(cursor).toBeDefined();
