@@ -59,6 +59,24 @@ export const FAILOVER_SCRIPTS: Scripts = {
     withoutRule: "unknown",
   },
 
+  // An idle client has missed a handover. The former leader answers its ping, and then hangs.
+  "C8-deposed": {
+    run: (cluster) =>
+      withDefaults(cluster, async (kv) => {
+        const { world } = cluster;
+        await new Promise((resolve) => world.request({ op: "stepdown" }, resolve));
+        await using other = libraryClient(world, new Process("other", world.timers));
+        await other.put(KEY, "of another client");
+        await sleep(2_000);
+        cluster.drop(({ from, to, message }) => {
+          return from === APPLICATION && to === FIRST && JSON.stringify(message).includes("mine");
+        });
+        return await outcome(kv.put(KEY, "mine"));
+      }),
+    withRule: "ok",
+    withoutRule: "unknown",
+  },
+
   "C22-cut-off": {
     run: (cluster) =>
       withDefaults(cluster, (kv) => {
