@@ -5,6 +5,7 @@ import fc from "fast-check";
 import { describe, test } from "vitest";
 import { declared, idsOf, kv, prepared, type Users, useStore } from "../../shared/client/collections/users.ts";
 import { useWarnings, warned } from "../../shared/client/collections/warned.ts";
+import { soon } from "../../support/polling.ts";
 import { HAS_PACKAGES } from "../packages.ts";
 import { deploys, DIALECTS, schemaIn } from "./libraries.ts";
 import { forAll, refused } from "./values.ts";
@@ -60,6 +61,7 @@ describe.skipIf(!HAS_PACKAGES).each(DIALECTS)("$library, $form", (dialect) => {
     const older = await deploy({ it: before }, SORTED);
     await older.insertMany(values.map((it) => ({ id: String(it), it })));
     const newer = await deploy({ it: after }, SORTED);
+    await soon(() => assert.deepEqual(warned(), ["SCHEMA_CHANGED"]));
     for (const bound of [...values, ...values.map(String)])
       for (const range of [{ from: bound }, { to: bound }])
         assert.deepEqual(await answerOf(newer, range), await answerOf(older, range));

@@ -161,7 +161,7 @@ test("prepare does not wait for its sample, but close does", () =>
     const own = await open(":memory:", PATIENT);
     const indexes = { all: {} };
     await (await prepared({ indexes }, own)).insert({});
-    await prepared({ indexes, ...mapping((it) => it ?? new Date()) }, own);
+    await declared({ indexes, ...mapping((it) => it ?? new Date()) }, own).prepare();
     expect(warned()).toEqual([]);
     await own.close();
     expect(warned()).toEqual(["SCHEMA_CHANGED"]);

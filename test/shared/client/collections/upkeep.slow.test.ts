@@ -53,7 +53,7 @@ test("nothing is listed or written before prepare, and a second prepare only sam
   await users.prepare();
   await Promise.all(calls());
   const [commits, scans] = [vi.spyOn(kv, "atomic"), vi.spyOn(kv, "scanPage")];
-  await prepared(UNIQUE);
+  await declared(UNIQUE).prepare();
   expect(commits).not.toHaveBeenCalled();
   expect(scans.mock.calls).toMatchObject([[{ pageKeys: 100 }]]);
 });
