@@ -34,10 +34,6 @@ export const EXTRA_ROUND_TRIPS: readonly Intended[] = [
       "count in the wrong case",
     ].flatMap((call) => [`Collection.${call}`, `Collection.${call} after a pause`]),
   },
-  ...["scans for a sample of records", "reads that sample"].map((step) => ({
-    reason: `To notice a changed schema, prepare ${step}.`,
-    answers: ["Collection.prepare", "Collection.prepare after a pause"],
-  })),
   {
     reason: "A write after a silence waits for a ping, so that its outcome stays known in a failover (C8).",
     answers: Object.entries(WRITERS).flatMap(([owner, calls]) =>
