@@ -39,7 +39,9 @@ test("concurrent commands share a stopped store, whichever ends first", async ()
   const ids = ["a", "b", "c", "d"];
   await foundBank(ids);
   await Promise.all(ids.map((id) => holdfast(`records accounts delete ${id}`)));
-  expect(await holdfast("records accounts check")).toContain("Checked 1 record, and found 0 problems.\n");
+  expect(await holdfast("records accounts check")).toBe(
+    "Checked 1 record, and found 0 problems.\nNote: no schema has run. To use yours, add --schema <module>#<export>.\n",
+  );
 });
 
 test("beside a shared application, no dial fails, so the command neither opens the store nor waits", async () => {
