@@ -81,6 +81,10 @@ function searchRoute(backend: Backend): RecordRoute {
   };
 }
 
+function untilAborted({ signal }: CommitOptions): Parameters<Turns["run"]>[0] {
+  return { deadlineAtMs: Infinity, outageMs: Infinity, signal };
+}
+
 function tenantsRoute(): RecordRoute {
   const turns = new Turns(CONCURRENT_PAGES_MAX);
   return {
@@ -92,8 +96,7 @@ function tenantsRoute(): RecordRoute {
     handle: async ({ query }, kv, limits) => {
       const { collection = "" } = query as { readonly collection?: string };
       const { offeredTenants } = await import("./tenants.ts");
-      const patience = { deadlineAtMs: Infinity, outageMs: Infinity, signal: limits.signal };
-      return await turns.run(patience, () => offeredTenants(kv, collection, limits));
+      return await turns.run(untilAborted(limits), () => offeredTenants(kv, collection, limits));
     },
   };
 }
@@ -108,8 +111,7 @@ function pageRoute(): RecordRoute {
     query: PAGE_QUERY,
     handle: async ({ query }, kv, limits) => {
       const { readPage } = await import("./rows.ts");
-      const patience = { deadlineAtMs: Infinity, outageMs: Infinity, signal: limits.signal };
-      return await turns.run(patience, () => readPage(kv, query as PageQuery, limits));
+      return await turns.run(untilAborted(limits), () => readPage(kv, query as PageQuery, limits));
     },
   };
 }
