@@ -24,7 +24,7 @@ const SAMPLE_KEYS = 100;
 /** Large records end the sample early. */
 const SAMPLE_CHARS_MAX = 256 * 1024;
 const SAMPLE_BATCH_RECORDS = 10;
-/** So long `close` waits for the sample, or else a short script would get no warning. */
+/** `close` waits this long for the sample, so that a short script still gets the warning. */
 const SAMPLE_WAIT_MS = 80;
 
 /** Examines one page of records in the background, because that can take a search of all slots. */
