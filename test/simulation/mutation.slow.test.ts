@@ -1,6 +1,6 @@
-// Mutation testing: switches each rule of docs/protocol-rules.md off, and expects the simulator to
-// notice, in a scripted scenario or in random runs. mutants/table.ts plants the bugs, and
-// scenarios/planted-bugs.ts says how each one is found.
+// Mutation testing: switches each rule of docs/internals/protocol-rules.md off, and expects the
+// simulator to notice, in a scripted scenario or in random runs. mutants/table.ts plants the bugs,
+// and scenarios/planted-bugs.ts says how each one is found.
 //
 // Random runs begin at `SEED` (support/seed.ts).
 //

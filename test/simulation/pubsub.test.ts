@@ -1,5 +1,5 @@
-// How pub/sub behaves in time, with the figures of docs/protocol-rules.md. scripts/pubsub.ts
-// switches its rules off.
+// How pub/sub behaves in time, with the figures of docs/internals/protocol-rules.md.
+// scripts/pubsub.ts switches its rules off.
 import { expect, test } from "vitest";
 import type { CoordinatorEvent } from "../../coordinator/core/coordinator.ts";
 import { PORT_SILENT_MS_MAX, PORTS_MAX, PUBSUB_WAIT_MS_MIN } from "../../shared/limits.ts";

@@ -1,6 +1,6 @@
-// The cluster's time (E2 in docs/protocol-rules.md), and the backend's only source of the date.
-// Locks, delays, deduplication, rate limits and retention read it: as `tx.nowMs` in a mutation, and
-// as `queue.clock.nowMs()` elsewhere. Every stored time is by this clock.
+// The cluster's time (E2 in docs/internals/protocol-rules.md), and the backend's only source of the
+// date. Locks, delays, deduplication, rate limits and retention read it: as `tx.nowMs` in a
+// mutation, and as `queue.clock.nowMs()` elsewhere. Every stored time is by this clock.
 //
 // A read of an expiring key has the expiry and the remaining TTL, so their difference is a sample
 // of the cluster's time. Between samples, the monotonic clock advances it. BullMQ itself uses the
