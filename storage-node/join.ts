@@ -7,7 +7,7 @@
 import type { Logger } from "pino";
 import { LeaderFinder } from "../shared/client/connection/leader-finder.ts";
 import { openSession, type Session } from "../shared/client/connection/session.ts";
-import { isRetryable, retryTransient } from "../shared/client/requests/retry-transient.ts";
+import { isRetryable, retryTransient } from "../shared/client/requests/retries/retry-transient.ts";
 import { KvError } from "../shared/errors.ts";
 import type { Credentials } from "../shared/net/auth.ts";
 import type { NodeId } from "../shared/model/record.ts";

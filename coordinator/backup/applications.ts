@@ -4,7 +4,7 @@
 // it before each mark. The leader only sends it if the state has changed.
 import { assert } from "../../shared/assert.ts";
 import type { KvClient } from "../../shared/client/client.ts";
-import { CLIENT_INTERNALS } from "../../shared/client/connection/client-internals.ts";
+import { CLIENT_INTERNALS } from "../../shared/client/requests/client-internals.ts";
 import type { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
 import type { Session } from "../../shared/client/connection/session.ts";
 import { KvError } from "../../shared/errors.ts";

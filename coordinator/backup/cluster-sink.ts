@@ -7,8 +7,8 @@
 // Changes of different keys come in no order. A reader of a stream takes a message that is missing
 // below the head for expired, so heads are held back until the next cursor.
 import type { KvClient } from "../../shared/client/client.ts";
-import { Entry } from "../../shared/client/entry.ts";
-import { retryTransient } from "../../shared/client/requests/retry-transient.ts";
+import { Entry } from "../../shared/client/values/entry.ts";
+import { retryTransient } from "../../shared/client/requests/retries/retry-transient.ts";
 import { isHead } from "../../shared/model/stream.ts";
 import { KvError } from "../../shared/errors.ts";
 import type { Application } from "../../shared/model/applications.ts";

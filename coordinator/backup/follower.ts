@@ -9,7 +9,7 @@
 // cursor is not acknowledged.
 import { ChangeFeed, type ReachedCursor } from "../../shared/client/watches/change-feed.ts";
 import type { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
-import { isTransient, retryTransient } from "../../shared/client/requests/retry-transient.ts";
+import { isTransient, retryTransient } from "../../shared/client/requests/retries/retry-transient.ts";
 import { KvError } from "../../shared/errors.ts";
 import type { Application } from "../../shared/model/applications.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";

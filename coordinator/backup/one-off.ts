@@ -4,7 +4,7 @@
 // It outlasts a failover. But cron needs an exit status, so it fails where a follower would keep
 // trying: at the first error of the folder, and after a minute without the cluster.
 import type { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
-import { isFinal } from "../../shared/client/requests/retry-transient.ts";
+import { isFinal } from "../../shared/client/requests/retries/retry-transient.ts";
 import { KvError } from "../../shared/errors.ts";
 import type { Application } from "../../shared/model/applications.ts";
 import { parsePair, type Version, ZERO } from "../../shared/model/record.ts";

@@ -4,7 +4,7 @@
 // None of that may change the command. Its timers need no care: ../main.ts ends the process.
 import { Console } from "node:console";
 import { syncBuiltinESMExports } from "node:module";
-import type { StandardSchema } from "../../shared/client/schema.ts";
+import type { StandardSchema } from "../../shared/client/values/schema.ts";
 import { SCHEMA_MODULE_MS_MAX } from "../../shared/limits.ts";
 import { UsageError } from "../shell/failure.ts";
 import { shownOn } from "../shell/io/output.ts";

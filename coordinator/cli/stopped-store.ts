@@ -6,7 +6,7 @@
 import path from "node:path";
 import type { Session } from "../../shared/client/connection/session.ts";
 import { isSharedWithUser } from "../../shared/client/connection/store-sessions.ts";
-import { retryTransient } from "../../shared/client/requests/retry-transient.ts";
+import { retryTransient } from "../../shared/client/requests/retries/retry-transient.ts";
 import { KvError } from "../../shared/errors.ts";
 import { recordedPid } from "../../shared/process/data-lock.ts";
 import type { OpenStore } from "../embedded/for-command.ts";

@@ -4,7 +4,7 @@ import { realpathSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import path from "node:path";
 import { assert } from "../../shared/assert.ts";
-import { CLIENT_INTERNALS } from "../../shared/client/connection/client-internals.ts";
+import { CLIENT_INTERNALS } from "../../shared/client/requests/client-internals.ts";
 import type { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
 import { openWith } from "../../shared/client/embedded/open.ts";
 import { KvError } from "../../shared/errors.ts";

@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { IN_MEMORY } from "../../shared/client/embedded/options.ts";
-import { warnOnce } from "../../shared/client/warnings.ts";
+import { warnOnce } from "../../shared/client/warnings/warnings.ts";
 import type { ClusterId } from "../../shared/model/record.ts";
 import { storeDirectory } from "../../shared/process/data-directory.ts";
 import type { NodeServerOptions } from "../../storage-node/server.ts";

@@ -4,7 +4,7 @@ import { entriesOf, recordKey, type StoredIndex } from "../../shared/client/coll
 import type { Store } from "../../shared/client/collections/store.ts";
 import { isSameJson } from "../../shared/client/collections/values/trees.ts";
 import { PlainView } from "../../shared/client/collections/views.ts";
-import type { CommitOptions } from "../../shared/client/options.ts";
+import type { CommitOptions } from "../../shared/client/values/options.ts";
 import { type Fields, jsonIn } from "../../shared/json.ts";
 
 type NewRecord = Fields & { readonly id: string };

@@ -3,7 +3,7 @@
 import type { KvClient } from "../../shared/client/client.ts";
 import type { Definition, StoredIndex } from "../../shared/client/collections/format.ts";
 import { PlainView } from "../../shared/client/collections/views.ts";
-import type { CommitOptions } from "../../shared/client/options.ts";
+import type { CommitOptions } from "../../shared/client/values/options.ts";
 import { KEY_BYTES_MAX, USAGE_LIMIT_MAX } from "../../shared/limits.ts";
 import { compareKeys } from "../../shared/model/record.ts";
 import type { UsageAnswer } from "../../shared/protocol/usage-messages.ts";

@@ -8,7 +8,7 @@
 // connect for each request.
 import { createHash } from "node:crypto";
 import { connect, type KvClient } from "../../shared/client/client.ts";
-import { CLIENT_INTERNALS, type ClientInternals } from "../../shared/client/connection/client-internals.ts";
+import { CLIENT_INTERNALS, type ClientInternals } from "../../shared/client/requests/client-internals.ts";
 import { assert } from "../../shared/assert.ts";
 import { KvError } from "../../shared/errors.ts";
 import { type Grant, tokenLabel } from "../../shared/model/applications.ts";

@@ -1,5 +1,5 @@
 // Parses command arguments: keys, integers, options and expiry times.
-import type { PutOptions } from "../../shared/client/options.ts";
+import type { PutOptions } from "../../shared/client/values/options.ts";
 import { TIME_MS_MAX, TTL_MS_MAX } from "../../shared/limits.ts";
 import { RedisError, textOf } from "./resp.ts";
 import { encodeValue } from "./keyspace/values.ts";

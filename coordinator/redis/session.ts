@@ -7,7 +7,7 @@
 // the client has no other request running or queued.
 import type { Role } from "../../shared/protocol/roles.ts";
 import type { Level } from "../../shared/client/client.ts";
-import { checkKey } from "../../shared/client/options.ts";
+import { checkKey } from "../../shared/client/values/options.ts";
 import { resemblesAppToken } from "../../shared/model/applications.ts";
 import { isMeantForApp } from "../../shared/net/auth.ts";
 import type { RefusalLog, TokenSet } from "../../shared/net/auth.ts";

@@ -1,6 +1,6 @@
 // The subset of the client library that the Redis port uses. Tests implement it in memory.
 import type { Counter, KvClient, ScanPage } from "../../shared/client/client.ts";
-import type { IncrementOptions, ScanPageOptions } from "../../shared/client/options.ts";
+import type { IncrementOptions, ScanPageOptions } from "../../shared/client/values/options.ts";
 
 export interface Store extends Pick<
   KvClient,

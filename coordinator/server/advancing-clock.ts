@@ -6,7 +6,7 @@
 // which does not move.
 
 import { allSettled } from "../../shared/all-settled.ts";
-import { TEST_CLOCK_LOOKUPS, type TestClock, type TestClockLookup } from "../../shared/client/test-clock.ts";
+import { TEST_CLOCK_LOOKUPS, type TestClock, type TestClockLookup } from "../../shared/client/requests/test-clock.ts";
 import { KvError } from "../../shared/errors.ts";
 import { CLOCK_ADVANCE_MS_MAX } from "../../shared/limits.ts";
 import { within } from "../../shared/process/timers.ts";

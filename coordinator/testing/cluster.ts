@@ -8,7 +8,7 @@
 // This is the entry for `import`. That for `require` is shared/client/testing-commonjs.ts.
 
 import { connect, type KvClient } from "../../shared/client/client.ts";
-import { advanceClockOf } from "../../shared/client/test-clock.ts";
+import { advanceClockOf } from "../../shared/client/requests/test-clock.ts";
 import { type ClusterOptions, startClusterFor, type TestCluster } from "./test-cluster.ts";
 
 export { type ClusterOptions, TestCluster } from "./test-cluster.ts";

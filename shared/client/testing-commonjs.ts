@@ -4,7 +4,7 @@
 import { runInThisContext } from "node:vm";
 import { connect } from "./client.ts";
 
-export { advanceClockOf as advanceClock } from "./test-clock.ts";
+export { advanceClockOf as advanceClock } from "./requests/test-clock.ts";
 
 const CLUSTER = "../../../bundle/coordinator/testing/test-cluster.js";
 

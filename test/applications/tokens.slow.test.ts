@@ -8,7 +8,7 @@ import { startCluster } from "../support/test-cluster.ts";
 import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { KeyvStore } from "../../shared/client/adapters/keyv.ts";
 import { connect, type KvClient } from "../../shared/client/client.ts";
-import { CLIENT_INTERNALS } from "../../shared/client/connection/client-internals.ts";
+import { CLIENT_INTERNALS } from "../../shared/client/requests/client-internals.ts";
 import { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
 import { openSession } from "../../shared/client/connection/session.ts";
 import { APP_NAME_CHARS_MAX, APP_PREFIX_BYTES_MAX, APPS_MAX, APPS_TOKENS_MAX } from "../../shared/limits.ts";

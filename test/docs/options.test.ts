@@ -27,7 +27,7 @@ const TABLES = [
 
 const INTERFACE = /^export interface (\w+)([^{]*)\{$(.*?)^\}/gms;
 const MEMBER = /^ {2}(?:readonly )?(\w+)\??[:(]/gm;
-const SOURCES = ["shared/client/options.ts", "shared/client/embedded/options.ts"];
+const SOURCES = ["shared/client/values/options.ts", "shared/client/embedded/options.ts"];
 const declarations = SOURCES.flatMap((file) => [...read(file).matchAll(INTERFACE)]);
 const interfaces = new Map(declarations.map(([, name = "", header = "", body = ""]) => [name, { header, body }]));
 

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { startCluster, type TestCluster } from "../support/test-cluster.ts";
 import type { Entry, KvClient, Stream } from "../../shared/client/client.ts";
-import type { ReadOptions } from "../../shared/client/options.ts";
+import type { ReadOptions } from "../../shared/client/values/options.ts";
 import { StreamSource } from "../../shared/client/streams/source.ts";
 import { PATIENT } from "../support/patient.ts";
 

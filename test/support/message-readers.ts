@@ -35,7 +35,7 @@ const ALLOWED: Readonly<Record<string, Readonly<Record<string, number>>>> = {
     "coordinator/shell/io/redis/source.ts": 1,
     "shared/bootstrap/start.mjs": 2,
     "shared/client/embedded/load.ts": 1,
-    "shared/client/json.ts": 1,
+    "shared/client/values/json.ts": 1,
     "shared/process/time-source.ts": 1,
     "shared/process/unix-sockets.ts": 1,
   },
@@ -44,12 +44,12 @@ const ALLOWED: Readonly<Record<string, Readonly<Record<string, number>>>> = {
     "shared/client/adapters/bullmq/backend-lifecycle.ts": 1,
   },
   "it hides a prefix, whatever the wording": {
-    "shared/client/prefix.ts": 2,
+    "shared/client/requests/prefix.ts": 2,
     "shared/protocol/applications/hidden-prefix.ts": 1,
   },
   "it says of what the claim is true that nothing was changed": {
     "shared/client/collections/writes/insert-many.ts": 1,
-    "shared/client/transaction.ts": 1,
+    "shared/client/transactions/transaction.ts": 1,
   },
   "it is layout: line breaks, punctuation, and saying a thing once": {
     "coordinator/http/console/static/cluster/cluster.js": 1,

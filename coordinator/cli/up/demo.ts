@@ -12,7 +12,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { openSession, type Session } from "../../../shared/client/connection/session.ts";
-import { isRetryable, retryTransient } from "../../../shared/client/requests/retry-transient.ts";
+import { isRetryable, retryTransient } from "../../../shared/client/requests/retries/retry-transient.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { parseAddress } from "../../../shared/model/address.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";

@@ -11,7 +11,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { UP_DIRECTORY } from "../../../shared/client/connection/default-cluster.ts";
 import { LeaderFinder } from "../../../shared/client/connection/leader-finder.ts";
 import { openSession, type Session } from "../../../shared/client/connection/session.ts";
-import { retryTransient } from "../../../shared/client/requests/retry-transient.ts";
+import { retryTransient } from "../../../shared/client/requests/retries/retry-transient.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { openLog } from "../../../shared/process/log.ts";
 import type { NodeState, NodeStatus, OperationStatus } from "../../../shared/protocol/client-messages.ts";

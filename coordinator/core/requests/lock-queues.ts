@@ -1,14 +1,14 @@
 // Makes locks fair (U5): the clients that wait for a lock form a queue, and only the first one
 // tries it. A release wakes that one at once.
 //
-// This is only advice, as the conditional put still decides (shared/client/lock.ts). So the queues
+// This is only advice, as the conditional put still decides (shared/client/locks/lock.ts). So the queues
 // live in this process's memory, and form again after a failover.
 //
 // A request is answered after `LOCK_POLL_MS` at the latest. That lets the first waiter notice a
 // lease that has expired, and shows which waiters are still alive.
 //
 // A queue is sorted by ticket. A client with many waiters draws their tickets in advance, and keeps
-// most of them to itself (shared/client/requests/lock-waiters.ts).
+// most of them to itself (shared/client/locks/lock-waiters.ts).
 import { KvError } from "../../../shared/errors.ts";
 import { LOCK_QUEUES_BYTES_MAX } from "../../../shared/limits.ts";
 import type { WireValue } from "../../../shared/model/record.ts";

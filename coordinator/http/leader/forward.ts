@@ -12,7 +12,7 @@
 // (to-leader.ts). A request from another coordinator is never forwarded, which prevents loops.
 
 import type { FastifyReply } from "fastify";
-import { retryTransient } from "../../../shared/client/requests/retry-transient.ts";
+import { retryTransient } from "../../../shared/client/requests/retries/retry-transient.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { DEADLINE_MS_MAX } from "../../../shared/limits.ts";
 import type { TlsMaterial } from "../../../shared/net/sockets.ts";

@@ -6,11 +6,11 @@
 
 import { checkFitsLine } from "../../../shared/client/connection/line-fit.ts";
 import type { Session } from "../../../shared/client/connection/session.ts";
-import { OperationIds } from "../../../shared/client/requests/operation-ids.ts";
-import { KeyOrder } from "../../../shared/client/requests/per-key-ordering.ts";
-import { RetryLoop } from "../../../shared/client/requests/retry-loop.ts";
-import { retryTransient } from "../../../shared/client/requests/retry-transient.ts";
-import { isAboutKey, mayChange } from "../../../shared/client/requests/retry.ts";
+import { OperationIds } from "../../../shared/client/requests/retries/operation-ids.ts";
+import { KeyOrder } from "../../../shared/client/requests/queues/per-key-ordering.ts";
+import { RetryLoop } from "../../../shared/client/requests/retries/retry-loop.ts";
+import { retryTransient } from "../../../shared/client/requests/retries/retry-transient.ts";
+import { isAboutKey, mayChange } from "../../../shared/client/requests/retries/retry.ts";
 import { errorAnswer, KvError } from "../../../shared/errors.ts";
 import { DEADLINE_MS_MAX } from "../../../shared/limits.ts";
 import { monotonicMs, wallClockMs } from "../../../shared/process/clock.ts";

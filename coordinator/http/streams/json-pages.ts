@@ -4,7 +4,7 @@
 // page of its own. Here a page is parsed once for all readers that asked for it together, and only
 // its JSON is kept. So a slow reader holds a known number of bytes.
 
-import { Entry } from "../../../shared/client/entry.ts";
+import { Entry } from "../../../shared/client/values/entry.ts";
 import { decodeChunk } from "../../../shared/client/streams/format.ts";
 import { KvError } from "../../../shared/errors.ts";
 

@@ -4,7 +4,7 @@
 // only redirected or forwarded while it certainly had no effect.
 
 import type { FastifyReply, FastifyRequest } from "fastify";
-import { toJson } from "../../../shared/client/json.ts";
+import { toJson } from "../../../shared/client/values/json.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { HTTP_STREAM_READERS_MAX } from "../../../shared/limits.ts";
 import { type MemoryBudget, Reservation } from "../../../shared/net/memory-budget.ts";

@@ -1,6 +1,6 @@
 // Finds the schema of a collection among the exports of an application's module.
 import { type Declaration, DECLARATION } from "../../../shared/client/collections/declaration.ts";
-import type { StandardSchema } from "../../../shared/client/schema.ts";
+import type { StandardSchema } from "../../../shared/client/values/schema.ts";
 import { asFields, type Fields, isObject } from "../../../shared/json.ts";
 import { UsageError } from "../../../shared/usage-error.ts";
 

@@ -3,7 +3,7 @@
 import { existsSync } from "node:fs";
 import path from "node:path";
 import { createJiti } from "jiti";
-import type { StandardSchema } from "../../../shared/client/schema.ts";
+import type { StandardSchema } from "../../../shared/client/values/schema.ts";
 import { asFields } from "../../../shared/json.ts";
 import { UsageError } from "../../../shared/usage-error.ts";
 import { exportedSchema } from "./exports.ts";

@@ -1,5 +1,5 @@
 // Reads the values of a query, such as `active=no`, by the types of their fields.
-import type { StandardSchema } from "../../../shared/client/schema.ts";
+import type { StandardSchema } from "../../../shared/client/values/schema.ts";
 import { badRequest } from "../../../shared/errors.ts";
 import { type Fields, jsonIn } from "../../../shared/json.ts";
 import { readText } from "../files/cells.ts";

@@ -3,7 +3,7 @@
 import type { RecordKey } from "../../../shared/client/collections/format.ts";
 import { DATE_ADVICE, decode } from "../../../shared/client/collections/record-codec.ts";
 import { isSameJson } from "../../../shared/client/collections/values/trees.ts";
-import type { StandardSchema } from "../../../shared/client/schema.ts";
+import type { StandardSchema } from "../../../shared/client/values/schema.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { type Fields, fieldsIn } from "../../../shared/json.ts";
 

@@ -5,7 +5,7 @@
 // field are those of its outputs for sample values.
 import { type InnerObject, objectsIn } from "../../../shared/client/collections/values/field-schemas.ts";
 import { verdictOn } from "../../../shared/client/collections/values/conversions.ts";
-import type { StandardSchema } from "../../../shared/client/schema.ts";
+import type { StandardSchema } from "../../../shared/client/values/schema.ts";
 import { isObject, jsonIn } from "../../../shared/json.ts";
 import { postgresArraysIn } from "../files/postgres-array.ts";
 import type { FieldType, FieldTypes } from "../files/rows.ts";

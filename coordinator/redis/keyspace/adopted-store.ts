@@ -4,7 +4,7 @@
 // all keys. So scans are narrowed. They also hide the application's loaded scripts, which are
 // stored below its prefix.
 import type { ScanPage } from "../../../shared/client/client.ts";
-import type { ScanPageOptions } from "../../../shared/client/options.ts";
+import type { ScanPageOptions } from "../../../shared/client/values/options.ts";
 import type { Store } from "../store.ts";
 import { isScriptKey } from "./databases.ts";
 

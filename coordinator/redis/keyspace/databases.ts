@@ -2,7 +2,7 @@
 // `~db1:` to `~db15:`. A loaded script is `~lua:` with 40 hex digits, and belongs to no database.
 // All other keys belong to database 0.
 import type { ScanPage } from "../../../shared/client/client.ts";
-import type { ScanPageOptions } from "../../../shared/client/options.ts";
+import type { ScanPageOptions } from "../../../shared/client/values/options.ts";
 import { SCAN_LIMIT_MAX, SLOTS } from "../../../shared/limits.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { keyOf, type Arg } from "../arguments.ts";

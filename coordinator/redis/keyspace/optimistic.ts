@@ -8,8 +8,8 @@
 // A connection's later requests for those keys wait for such a transaction, so its own requests are
 // unordered (C23). They do not wait for a command that only reads.
 import type { Entry, Level } from "../../../shared/client/client.ts";
-import { conflictingKey, retryConflicts, SERIALIZED } from "../../../shared/client/requests/retry-conflicts.ts";
-import { unordered } from "../../../shared/client/requests/unordered.ts";
+import { conflictingKey, retryConflicts, SERIALIZED } from "../../../shared/client/requests/retries/retry-conflicts.ts";
+import { unordered } from "../../../shared/client/requests/queues/unordered.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_BATCH_KEYS } from "../../../shared/limits.ts";
 import type { Reservation } from "../../../shared/net/memory-budget.ts";

@@ -3,7 +3,7 @@
 // Commands are synchronous functions on a working set, and do no I/O. So any number of commands, or
 // a whole script, can commit atomically (optimistic.ts). The values are plain data, because scripts
 // run in another thread.
-import { checkKey } from "../../../shared/client/options.ts";
+import { checkKey } from "../../../shared/client/values/options.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { Arg, Args } from "../arguments.ts";
 import { keyIn } from "./databases.ts";

@@ -1,6 +1,6 @@
 // Batches concurrent writes to the same keys into one optimistic transaction. Otherwise a hundred
 // clients of one rate limiter would keep conflicting with each other.
-import { Batcher } from "../../../shared/client/requests/batcher.ts";
+import { Batcher } from "../../../shared/client/requests/queues/batcher.ts";
 import type { Reply } from "../resp.ts";
 import { runOptimistically, type Target, type RedisTransaction } from "./optimistic.ts";
 

@@ -2,7 +2,7 @@
 //
 // The script has a working set of its own, so its writes are dropped if it fails. A value is copied
 // there when a command first names its key.
-import { checkKey } from "../../../shared/client/options.ts";
+import { checkKey } from "../../../shared/client/values/options.ts";
 import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_BATCH_KEYS } from "../../../shared/limits.ts";
 import { type Arg, type Args, parseInteger } from "../arguments.ts";
 import { type DataCommand, hasArity, keysIn } from "../commands/data-command.ts";

@@ -2,7 +2,7 @@
 // a collection's `put` cannot do: it needs the old record to find that record's entries.
 import { KvError } from "../../errors.ts";
 import { quotedKey, shellWord } from "../../text.ts";
-import type { ClientInternals } from "../connection/client-internals.ts";
+import type { ClientInternals } from "../requests/client-internals.ts";
 import type { Declaration } from "./declaration.ts";
 import { parseKey, rootOf, tenantOf } from "./format.ts";
 

@@ -6,7 +6,7 @@
 import { KvError } from "../../errors.ts";
 import { fieldsIn } from "../../json.ts";
 import { quotedKey } from "../../text.ts";
-import type { CommitOptions } from "../options.ts";
+import type { CommitOptions } from "../values/options.ts";
 import type { Client } from "./client.ts";
 import type { Declaration } from "./declaration.ts";
 import {

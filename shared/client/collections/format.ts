@@ -11,7 +11,7 @@
 import { createHash } from "node:crypto";
 import type { Fields } from "../../json.ts";
 import { RECORD_ENTRIES_MAX } from "../../limits.ts";
-import { decodeText, encodeNumber, encodeText } from "../key-parts.ts";
+import { decodeText, encodeNumber, encodeText } from "../values/key-parts.ts";
 
 export const FORMAT = 1;
 /** A commit locks the keys that it checks. With one copy, all writes would wait for each other. */

@@ -5,7 +5,7 @@
 import { badRequest, KvError } from "../../errors.ts";
 import { type Fields, fieldsIn, isObject, jsonIn } from "../../json.ts";
 import { quotedKey } from "../../text.ts";
-import { notJson, type StandardSchema, validated } from "../schema.ts";
+import { notJson, type StandardSchema, validated } from "../values/schema.ts";
 import type { RecordKey } from "./format.ts";
 import { depthOf, isSameJson, unshare } from "./values/trees.ts";
 import { recordJson, storedFields } from "./values/record-json.ts";

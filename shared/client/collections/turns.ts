@@ -5,8 +5,8 @@
 import { KvError } from "../../errors.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { SetQueue } from "../../set-queue.ts";
-import { type Deadline, waitFor } from "../deadline.ts";
-import { isTransient } from "../requests/retry-transient.ts";
+import { type Deadline, waitFor } from "../waits/deadline.ts";
+import { isTransient } from "../requests/retries/retry-transient.ts";
 
 export interface Patience extends Deadline {
   /** For how long of its wait the writes before it may all fail. */

@@ -10,7 +10,7 @@ import { shellWord } from "../../text.ts";
 import { portOf } from "./cluster-file.ts";
 import { clusterInDirectory, type DefaultCluster } from "./default-cluster.ts";
 import { LeaderFinder } from "./leader-finder.ts";
-import { type ConnectOptions, credentialsOf } from "../options.ts";
+import { type ConnectOptions, credentialsOf } from "../values/options.ts";
 import { type OpenSession, openSession } from "./session.ts";
 import { isSocketAddress, openStoreSession, openWithNotice } from "./store-sessions.ts";
 

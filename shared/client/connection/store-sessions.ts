@@ -10,7 +10,7 @@ import { connectToHolder, type Destination } from "../../net/store-socket.ts";
 import { SECRET_FILE, SHARED_SOCKET } from "../../process/data-directory.ts";
 import { clearTimeout, setTimeout } from "../../process/timers.ts";
 import { isAllowed } from "../../process/user.ts";
-import { onAbort } from "../abort.ts";
+import { onAbort } from "../waits/abort.ts";
 import type { LeaderFinder } from "./leader-finder.ts";
 import {
   CONNECTION,

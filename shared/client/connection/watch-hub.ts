@@ -5,7 +5,7 @@
 import { randomUUID } from "node:crypto";
 import { KvError } from "../../errors.ts";
 import { clearTimeout, setTimeout } from "../../process/timers.ts";
-import { backoffMs } from "../deadline.ts";
+import { backoffMs } from "../waits/deadline.ts";
 import type { LeaderFinder } from "./leader-finder.ts";
 import type { Session } from "./session.ts";
 import { OwnLink, SharedLink, type Subscription } from "./watch-link.ts";

@@ -3,7 +3,7 @@
 import { KvError } from "../../errors.ts";
 import { DEADLINE_MS_DEFAULT } from "../../limits.ts";
 import { CallDeadline, type TakeoverSigns } from "../connection/takeover-signs.ts";
-import { waitFor } from "../deadline.ts";
+import { waitFor } from "../waits/deadline.ts";
 
 export class CloseGate {
   readonly #takeover: TakeoverSigns;

@@ -3,7 +3,7 @@
 import { KvError } from "../../errors.ts";
 import { isDecimal } from "../../protocol/fields.ts";
 import type { Level, UpdateName } from "../../protocol/operations.ts";
-import { wireBounds } from "../bounds.ts";
+import { wireBounds } from "../values/bounds.ts";
 import {
   checkKey,
   checkOptions,
@@ -13,7 +13,7 @@ import {
   NO_OPTIONS,
   type PutOptions,
   wireValue,
-} from "../options.ts";
+} from "../values/options.ts";
 import type { IncrementFields, UpdateMessage } from "../connection/wire.ts";
 
 /** The `min` of a counter that must stay exact as a number. It is sent unasked. */

@@ -5,8 +5,8 @@ import { ATOMIC_BATCH_KEYS, STREAM_NAME_BYTES_MAX } from "../../limits.ts";
 import { utf8Bytes } from "../../model/record.ts";
 import { chunkOf, headKey, lastIdOf, parseHead } from "../../model/stream.ts";
 import type { StreamAdd } from "../../protocol/atomic.ts";
-import type { Entry } from "../entry.ts";
-import { checkKey } from "../options.ts";
+import type { Entry } from "../values/entry.ts";
+import { checkKey } from "../values/options.ts";
 
 /** A larger message has a chunk of its own. */
 const CHUNK_BYTES = 16 * 1024;

@@ -1,8 +1,8 @@
 // The lock of a stream (S2): a key with a TTL that every add checks for absence. A deletion takes it,
 // and so do writers of 0.5, which number their messages themselves. Busy writers would starve both.
 import { KvError } from "../../errors.ts";
-import type { Entry } from "../entry.ts";
-import type { OperationOptions } from "../options.ts";
+import type { Entry } from "../values/entry.ts";
+import type { OperationOptions } from "../values/options.ts";
 import type { StreamClient } from "./store.ts";
 
 /** How long the writers wait if the process with the lock dies. */

@@ -6,8 +6,8 @@
 import { KvError } from "../../errors.ts";
 import { compare, parsePair, ZERO } from "../../model/record.ts";
 import { headKey, isSameCommit, lastIdOf, messagePrefix, sortKey } from "../../model/stream.ts";
-import { attempt } from "../attempt.ts";
-import type { Entry } from "../entry.ts";
+import { attempt } from "../values/attempt.ts";
+import type { Entry } from "../values/entry.ts";
 import { decodeChunk, headOf } from "./format.ts";
 import type { StreamStore } from "./store.ts";
 

@@ -1,7 +1,7 @@
 // Turns a page of chunks into the messages that a reader delivers.
 import { KvError } from "../../errors.ts";
 import { compare, parsePair, ZERO } from "../../model/record.ts";
-import type { Entry } from "../entry.ts";
+import type { Entry } from "../values/entry.ts";
 import { decodeChunk } from "./format.ts";
 
 /** The chunk that a message is from. */

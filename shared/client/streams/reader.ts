@@ -5,11 +5,11 @@
 // failover only repeats a read.
 import { KvError } from "../../errors.ts";
 import { queueMicrotask } from "../../process/timers.ts";
-import { closable } from "../closable.ts";
-import type { ReadOptions } from "../options.ts";
-import { onAbort } from "../abort.ts";
-import { isRetryable, retryTransient } from "../requests/retry-transient.ts";
-import { backoffMs } from "../deadline.ts";
+import { closable } from "../waits/closable.ts";
+import type { ReadOptions } from "../values/options.ts";
+import { onAbort } from "../waits/abort.ts";
+import { isRetryable, retryTransient } from "../requests/retries/retry-transient.ts";
+import { backoffMs } from "../waits/deadline.ts";
 import { lastIdOf, seriesOf } from "../../model/stream.ts";
 import { decodePage, type Origin, originOf, type Stored } from "./page.ts";
 import type { Push, StreamSource } from "./source.ts";

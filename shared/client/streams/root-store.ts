@@ -1,10 +1,10 @@
 // Builds the `StreamStore` of a root client. Its requests belong to calls that have begun, so they
 // continue while the client closes.
-import type { ClientInternals } from "../connection/client-internals.ts";
+import type { ClientInternals } from "../requests/client-internals.ts";
 import { CallDeadline } from "../connection/takeover-signs.ts";
 import type { OperationRunner } from "../requests/operation.ts";
-import { Pacer } from "../requests/pacer.ts";
-import { present } from "../results.ts";
+import { Pacer } from "../requests/queues/pacer.ts";
+import { present } from "../requests/results.ts";
 import { ChangeFeed } from "../watches/change-feed.ts";
 import { CONCURRENT_STREAMS_MAX, type StreamClient, type StreamStore } from "./store.ts";
 

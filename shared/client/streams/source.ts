@@ -8,7 +8,7 @@ import { KvError } from "../../errors.ts";
 import { SCAN_LIMIT_MAX } from "../../limits.ts";
 import type { WatchedChange } from "../../protocol/client-messages.ts";
 import type { ChangeFeed } from "../watches/change-feed.ts";
-import { Entry } from "../entry.ts";
+import { Entry } from "../values/entry.ts";
 import { headKey, messageKey, messagePrefix, parseHead } from "../../model/stream.ts";
 import { headOf } from "./format.ts";
 import { readChunks, type StreamStore } from "./store.ts";

@@ -4,13 +4,13 @@ import { messagePrefix, sortKey } from "../../model/stream.ts";
 import type { AtomicRequest } from "../../protocol/atomic.ts";
 import type { WriteAnswer } from "../../protocol/client-messages.ts";
 import type { ChangeFeed, FeedListener } from "../watches/change-feed.ts";
-import type { Deadline } from "../deadline.ts";
-import type { Entry } from "../entry.ts";
-import type { CommitOptions, DeleteOptions, OperationOptions, PutOptions, ScanPageOptions } from "../options.ts";
-import type { Pacer } from "../requests/pacer.ts";
-import type { Place } from "../requests/per-key-ordering.ts";
-import type { Doubt } from "../requests/retry.ts";
-import type { ScanPage } from "../results.ts";
+import type { Deadline } from "../waits/deadline.ts";
+import type { Entry } from "../values/entry.ts";
+import type { CommitOptions, DeleteOptions, OperationOptions, PutOptions, ScanPageOptions } from "../values/options.ts";
+import type { Pacer } from "../requests/queues/pacer.ts";
+import type { Place } from "../requests/queues/per-key-ordering.ts";
+import type { Doubt } from "../requests/retries/retry.ts";
+import type { ScanPage } from "../requests/results.ts";
 
 /** Work on a stream often needs a scan, and the leader refuses scans when too many wait. */
 export const CONCURRENT_STREAMS_MAX = 256;

@@ -2,9 +2,9 @@
 import { badRequest } from "../../errors.ts";
 import { wallClockMs } from "../../process/clock.ts";
 import { dependsOnKey, type KeyChange } from "../../protocol/atomic.ts";
-import { Entry } from "../entry.ts";
-import { UNCOMMITTED } from "../options.ts";
-import { testClockOf } from "../test-clock.ts";
+import { Entry } from "../values/entry.ts";
+import { UNCOMMITTED } from "../values/options.ts";
+import { testClockOf } from "../requests/test-clock.ts";
 
 /**
  * The entry has both forms of its expiry, like a stored one. The local clock supplies the one that

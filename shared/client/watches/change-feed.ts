@@ -8,7 +8,7 @@ import { resumeFields, withHistory } from "../../protocol/cursor.ts";
 import type { LeaderFinder } from "../connection/leader-finder.ts";
 import { hubOf, type WatchHub } from "../connection/watch-hub.ts";
 import type { ReachedCursor, Subscription } from "../connection/watch-link.ts";
-import { isTransient } from "../requests/retry-transient.ts";
+import { isTransient } from "../requests/retries/retry-transient.ts";
 
 export type { ReachedCursor };
 

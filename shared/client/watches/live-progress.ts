@@ -8,7 +8,7 @@ import { compare, parsePair, type Version } from "../../model/record.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { parseCursor } from "../../protocol/cursor.ts";
 import type { ReachedCursor } from "./change-feed.ts";
-import { type Deadline, hasExpired, waitFor } from "../deadline.ts";
+import { type Deadline, hasExpired, waitFor } from "../waits/deadline.ts";
 
 /** A cursor stays below writes that are in flight, so a waiter asks again, with backoff. */
 const ASK_MS_MIN = 2;

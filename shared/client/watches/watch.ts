@@ -7,13 +7,13 @@ import { KvError } from "../../errors.ts";
 import { clearTimeout, queueMicrotask, setTimeout } from "../../process/timers.ts";
 import { valueWeight } from "../../model/record.ts";
 import type { WatchedChange } from "../../protocol/client-messages.ts";
-import { onAbort } from "../abort.ts";
+import { onAbort } from "../waits/abort.ts";
 import { ChangeFeed } from "./change-feed.ts";
-import { closable } from "../closable.ts";
-import { Entry } from "../entry.ts";
+import { closable } from "../waits/closable.ts";
+import { Entry } from "../values/entry.ts";
 import type { LeaderFinder } from "../connection/leader-finder.ts";
-import type { WatchOptions } from "../options.ts";
-import { warnWithCode } from "../warnings.ts";
+import type { WatchOptions } from "../values/options.ts";
+import { warnWithCode } from "../warnings/warnings.ts";
 import { UncoveredChanges } from "./uncovered.ts";
 import { budgetOf, type WatchBudget } from "./watch-budget.ts";
 

@@ -12,7 +12,7 @@ import {
   scopeOf,
   type StoredIndex,
 } from "../../../shared/client/collections/format.ts";
-import type { StandardSchema } from "../../../shared/client/schema.ts";
+import type { StandardSchema } from "../../../shared/client/values/schema.ts";
 import { load } from "../../clients/packages.ts";
 import { commitPairs } from "../everyday/stores.ts";
 import { openClient, type Target } from "../systems/driver.ts";

@@ -1,6 +1,6 @@
 // Deletes beyond one commit, and foreign keys.
 import { describe, expect, test } from "vitest";
-import { untracked } from "../../../shared/client/transactions/forgotten-tx.ts";
+import { untracked } from "../../../shared/client/warnings/forgotten-tx.ts";
 import { ANY, kv, otherClient } from "../../shared/client/collections/users.ts";
 import { toArray } from "../../support/to-array.ts";
 import { HAS_PACKAGES } from "../packages.ts";

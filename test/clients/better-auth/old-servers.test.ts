@@ -1,7 +1,7 @@
 // Servers of 0.8.0 validate no lists, so a delete sweeps for late children after its commit.
 import { afterAll, expect, test } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
-import { untracked } from "../../../shared/client/transactions/forgotten-tx.ts";
+import { untracked } from "../../../shared/client/warnings/forgotten-tx.ts";
 import { useWarnings, warned } from "../../shared/client/collections/warned.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { ClusterProcess, closeClusters } from "../../support/processes/cluster-process.ts";

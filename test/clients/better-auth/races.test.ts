@@ -1,6 +1,6 @@
 // Concurrent requests. Better Auth has a lock for tokens within an instance, so these use several.
 import { describe, expect, test } from "vitest";
-import { untracked } from "../../../shared/client/transactions/forgotten-tx.ts";
+import { untracked } from "../../../shared/client/warnings/forgotten-tx.ts";
 import { kv, otherClient } from "../../shared/client/collections/users.ts";
 import { HAS_PACKAGES } from "../packages.ts";
 import { Application, cookiesOf, credentials, importAuth, plugin, times, whereOf } from "./application.ts";

@@ -1,7 +1,7 @@
 // The same fields in zod 4, 3 and mini, valibot and ArkType. They are source text, because the
 // types of the packages are outside the repository.
 import { compileFunction } from "node:vm";
-import { type StandardSchema, validated } from "../../../shared/client/schema.ts";
+import { type StandardSchema, validated } from "../../../shared/client/values/schema.ts";
 import type { Fields } from "../../../shared/json.ts";
 import { kv, prepared, type Users } from "../../shared/client/collections/users.ts";
 import { load } from "../packages.ts";

@@ -1,7 +1,7 @@
 // `records --schema` with the real zod, valibot and ArkType. module.test.ts has the loading.
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { StandardSchema } from "../../../shared/client/schema.ts";
+import type { StandardSchema } from "../../../shared/client/values/schema.ts";
 import { SHEETS } from "../../coordinator/records/spreadsheets.ts";
 import { ANN, BOB, ndjson, run, stored, users, useUsers } from "../../coordinator/records/store.ts";
 import type { Printed } from "../../coordinator/shell/run-shell.ts";

@@ -4,7 +4,7 @@ import os from "node:os";
 import path from "node:path";
 import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { connect, type KvClient, type Transaction } from "../../../shared/client/client.ts";
-import { CLIENT_INTERNALS } from "../../../shared/client/connection/client-internals.ts";
+import { CLIENT_INTERNALS } from "../../../shared/client/requests/client-internals.ts";
 import { libraryOf } from "../../bench/systems/library.ts";
 import { runsBeside } from "../../shared/client/transactions/stores.ts";
 import { PATIENT } from "../../support/patient.ts";

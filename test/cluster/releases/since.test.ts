@@ -2,7 +2,7 @@
 // that this release lacks, and a client does not send it to its leader.
 import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
-import { CLIENT_INTERNALS, type ClientInternals } from "../../../shared/client/connection/client-internals.ts";
+import { CLIENT_INTERNALS, type ClientInternals } from "../../../shared/client/requests/client-internals.ts";
 import type { Session } from "../../../shared/client/connection/session.ts";
 import * as limits from "../../../shared/limits.ts";
 import { type FieldSpec, OPERATIONS, type OperationSpec, type Since } from "../../../shared/protocol/operations.ts";

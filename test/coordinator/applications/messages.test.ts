@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { quoteWord } from "../../../coordinator/shell/parse.ts";
 import { isOutage, rethrow, unreachable } from "../../../shared/client/adapters/bullmq/store/connection.ts";
 import { errorOf } from "../../../shared/client/connection/wire.ts";
-import { errorWithoutPrefix } from "../../../shared/client/prefix.ts";
+import { errorWithoutPrefix } from "../../../shared/client/requests/prefix.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { parseAddress } from "../../../shared/model/address.ts";
 import { asTyped } from "../../../shared/process/command-line.ts";

@@ -1,6 +1,6 @@
 // A collection for the tests of the console's records. Its schema accepts everything.
 import type { KvClient } from "../../../shared/client/client.ts";
-import type { StandardSchema } from "../../../shared/client/schema.ts";
+import type { StandardSchema } from "../../../shared/client/values/schema.ts";
 
 interface User {
   readonly id: string;

@@ -2,7 +2,7 @@
 import { expect, test, vi } from "vitest";
 import { ScanQueue } from "../../../coordinator/core/requests/scans.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
-import { BulkRunner } from "../../../shared/client/requests/bulk.ts";
+import { BulkRunner } from "../../../shared/client/requests/bulk/bulk.ts";
 import { EMPTY_DIGEST } from "../../../shared/model/hash.ts";
 import { DirectReads } from "../../../storage-node/core/direct-reads.ts";
 import { DiskEngine } from "../../../storage-node/engine/disk-engine.ts";

@@ -2,7 +2,7 @@
 import fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import type { KvClient } from "../../../shared/client/client.ts";
-import type { ScanPageOptions } from "../../../shared/client/options.ts";
+import type { ScanPageOptions } from "../../../shared/client/values/options.ts";
 import { BATCH_LINE_BYTES } from "../../../shared/limits.ts";
 import { DirectReads } from "../../../storage-node/core/direct-reads.ts";
 import { OwnLeaderCalls } from "../../../storage-node/core/own-leader.ts";

@@ -8,7 +8,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
 import { compact, verify } from "../../../coordinator/cli/data-directories.ts";
-import { fencingTokenOf } from "../../../shared/client/lock.ts";
+import { fencingTokenOf } from "../../../shared/client/locks/lock.ts";
 import { HEADER_BYTES } from "../../../storage-node/engine/wal/format.ts";
 import { LONG } from "../../support/long.ts";
 import { seededRandom } from "../../support/random.ts";

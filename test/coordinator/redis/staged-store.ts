@@ -1,11 +1,11 @@
 // An in-memory store with the update operations of the real one. It can overlay another store: then
 // it reads through to that store, and buffers its writes until `commit`.
 import { expect } from "vitest";
-import { Atomic } from "../../../shared/client/atomic.ts";
+import { Atomic } from "../../../shared/client/transactions/atomic.ts";
 import type { AtomicRequest, KeyChange } from "../../../shared/protocol/atomic.ts";
 import type { Counter } from "../../../shared/client/client.ts";
 import type { Store } from "../../../coordinator/redis/store.ts";
-import { Entry } from "../../../shared/client/entry.ts";
+import { Entry } from "../../../shared/client/values/entry.ts";
 import {
   checkKey,
   type DeleteOptions,
@@ -13,7 +13,7 @@ import {
   type IncrementOptions,
   type PutOptions,
   wireValue,
-} from "../../../shared/client/options.ts";
+} from "../../../shared/client/values/options.ts";
 import {
   type Appended,
   type Committed,
@@ -23,7 +23,7 @@ import {
   toFound,
   toWritten,
   type Written,
-} from "../../../shared/client/results.ts";
+} from "../../../shared/client/requests/results.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { ATOMIC_BYTES_MAX, VALUE_BYTES_MAX_CEILING } from "../../../shared/limits.ts";
 import type { WithoutId, WriteAnswer } from "../../../shared/protocol/client-messages.ts";

@@ -6,7 +6,7 @@ import { afterEach, expect, test, vi } from "vitest";
 import { KeyvStore } from "../../../shared/client/adapters/keyv.ts";
 import { SessionStore } from "../../../shared/client/adapters/session.ts";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
-import type { ConnectOptions } from "../../../shared/client/options.ts";
+import type { ConnectOptions } from "../../../shared/client/values/options.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { until } from "../../support/polling.ts";

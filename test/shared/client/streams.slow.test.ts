@@ -6,7 +6,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import { attempt, type KvClient, type Message, type ReadOptions, type Stream } from "../../../shared/client/client.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
-import type { StandardSchema } from "../../../shared/client/schema.ts";
+import type { StandardSchema } from "../../../shared/client/values/schema.ts";
 import { messageKey } from "../../../shared/model/stream.ts";
 import {
   ATOMIC_KEYS_MAX,

@@ -4,7 +4,7 @@ import { connect as connectPlain } from "node:net";
 import { connect as connectTls, type ConnectionOptions } from "node:tls";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { openSession } from "../../../shared/client/connection/session.ts";
-import { credentialsOf } from "../../../shared/client/options.ts";
+import { credentialsOf } from "../../../shared/client/values/options.ts";
 import { type Credentials, TokenSet } from "../../../shared/net/auth.ts";
 import { Dialer } from "../../../shared/net/dialer.ts";
 import { listen, type Listener } from "../../../shared/net/listener.ts";

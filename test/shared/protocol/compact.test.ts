@@ -4,7 +4,7 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { LineEncoder } from "../../../coordinator/core/replicas/encode-line.ts";
 import { operationJson, operationRow } from "../../../shared/client/connection/wire.ts";
-import type { IncrementOptions } from "../../../shared/client/options.ts";
+import type { IncrementOptions } from "../../../shared/client/values/options.ts";
 import { updateMessage } from "../../../shared/client/requests/update-message.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { BATCH_OPS_MAX } from "../../../shared/limits.ts";

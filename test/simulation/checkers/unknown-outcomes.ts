@@ -7,9 +7,9 @@
 // checker times those itself.
 import type { KvClient } from "../../../shared/client/client.ts";
 import type { Call } from "../../../shared/client/connection/calls.ts";
-import { CLIENT_INTERNALS } from "../../../shared/client/connection/client-internals.ts";
+import { CLIENT_INTERNALS } from "../../../shared/client/requests/client-internals.ts";
 import type { Session } from "../../../shared/client/connection/session.ts";
-import { mayChange } from "../../../shared/client/requests/retry.ts";
+import { mayChange } from "../../../shared/client/requests/retries/retry.ts";
 import type { KvError } from "../../../shared/errors.ts";
 import { DEADLINE_MS_MAX } from "../../../shared/limits.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";

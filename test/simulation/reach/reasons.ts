@@ -103,14 +103,14 @@ export const REASONS: readonly Reason[] = [
     where: {
       "coordinator/core/sequencer/replicate.ts": ["get size"],
       "coordinator/core/transactions/changes.ts": ["changesOf", "contentAfter"],
-      "shared/client/reads/quorum-read.ts": ["read"],
+      "shared/client/requests/reads/quorum-read.ts": ["read"],
     },
   },
   {
     why: "an empty default, or it rethrows an error that only a bug can cause",
     where: {
       "coordinator/core/replicas/links.ts": ["onUp", "onDown", "heartbeatTime", "onFenced"],
-      "shared/client/reads/quorum-read.ts": ["row", "progressed"],
+      "shared/client/requests/reads/quorum-read.ts": ["row", "progressed"],
       "storage-node/core/open-journals.ts": ["mayChange", "#replaceJournal"],
       "storage-node/core/voter.ts": ["#answerVote"],
     },
@@ -128,7 +128,7 @@ export const REASONS: readonly Reason[] = [
       "coordinator/core/transactions/locked-key.ts": ["apply"],
       "coordinator/core/transactions/recovery.ts": ["settled"],
       "coordinator/core/transactions/transaction.ts": ["#execute", "#readCurrent"],
-      "shared/client/reads/quorum-read.ts": ["#deliver", "#isSlow"],
+      "shared/client/requests/reads/quorum-read.ts": ["#deliver", "#isSlow"],
       "storage-node/core/open-journals.ts": ["beforeRewrite"],
       "storage-node/core/slots.ts": ["remove"],
     },

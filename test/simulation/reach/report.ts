@@ -9,7 +9,7 @@ const BRANCHES = [
   /^coordinator\/core\/(?:election|transactions|scan)\//,
   /^coordinator\/core\/sequencer\/(?:.*read.*|replica-io|large-value)\.ts$/,
   /^storage-node\/core\/(?:voter|direct-reads|open-journals)\.ts$/,
-  /^shared\/(?:model\/voter|client\/reads\/quorum-read)\.ts$/,
+  /^shared\/(?:model\/voter|client\/requests\/reads\/quorum-read)\.ts$/,
 ];
 const CODE_CHARS_MAX = 74;
 

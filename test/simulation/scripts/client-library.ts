@@ -11,7 +11,7 @@ import { B, C, FIRST, KEY, type ScriptedCluster, type Scripts, SECOND, writes } 
 
 export const CLIENT = "client";
 /** Only on a busy key is a write sent behind an unanswered read (C24). */
-const EVERY_KEY_BUSY = { [constantId("shared/client/requests/per-key-ordering.ts", "WAITING_WRITES_MAX")]: 0 };
+const EVERY_KEY_BUSY = { [constantId("shared/client/requests/queues/per-key-ordering.ts", "WAITING_WRITES_MAX")]: 0 };
 
 /** Runs a connected client on the virtual clock. @returns the result of `use` */
 export async function withClient(

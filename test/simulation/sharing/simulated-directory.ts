@@ -3,7 +3,7 @@
 import { Socket } from "node:net";
 import { diskIsFull } from "../../../coordinator/embedded/directory.ts";
 import type { HeldStore, SharedDirectory, Tether } from "../../../coordinator/embedded/sharing/shared-directory.ts";
-import { onAbort } from "../../../shared/client/abort.ts";
+import { onAbort } from "../../../shared/client/waits/abort.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { ClusterId } from "../../../shared/model/record.ts";
 import type { Transport } from "../../../shared/net/sockets.ts";

@@ -1,6 +1,6 @@
 // The interface between the simulator and an application that runs on the real client library.
 import type { KvClient } from "../../../shared/client/client.ts";
-import { pause } from "../../../shared/client/deadline.ts";
+import { pause } from "../../../shared/client/waits/deadline.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import type { Clients } from "./clients.ts";
 import type { Random } from "../world/random.ts";

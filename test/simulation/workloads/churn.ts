@@ -2,7 +2,7 @@
 // transaction adds a job and a message with a TTL, and the job before is deleted.
 //
 // It outlives the faults and the other clients, so that the run can check progress under load.
-import type { AtomicMessage, OperationMessage } from "../../../shared/client/requests/retry.ts";
+import type { AtomicMessage, OperationMessage } from "../../../shared/client/requests/retries/retry.ts";
 import { Client, type Recorded } from "./client.ts";
 import { chance, type Random } from "../world/random.ts";
 import type { World } from "../world/world.ts";

@@ -1,6 +1,10 @@
 // One client of a simulated cluster. It sends one operation after the other, over connections that
 // break, and the client library's own state machine decides what is retried.
-import { type AtomicMessage, AttemptHistory, type OperationMessage } from "../../../shared/client/requests/retry.ts";
+import {
+  type AtomicMessage,
+  AttemptHistory,
+  type OperationMessage,
+} from "../../../shared/client/requests/retries/retry.ts";
 import { type ErrorCode, KvError } from "../../../shared/errors.ts";
 import { DEADLINE_MS_MAX, OPERATIONS_REMEMBERED_MAX, OPERATIONS_REMEMBERED_MS } from "../../../shared/limits.ts";
 import { changesKeys } from "../../../shared/protocol/operations.ts";

@@ -2,7 +2,7 @@
 // record every response in one history for the linearizability checker. operations.ts generates the
 // requests.
 import type { KvError } from "../../../shared/errors.ts";
-import type { OperationMessage } from "../../../shared/client/requests/retry.ts";
+import type { OperationMessage } from "../../../shared/client/requests/retries/retry.ts";
 import type { Level } from "../../../shared/protocol/operations.ts";
 import { compare, format, type Version } from "../../../shared/model/record.ts";
 import { type Answered, Client, type Recorded } from "./client.ts";

@@ -4,9 +4,9 @@
 // At times a client cannot renew its lease. Then the next one gets the lock as soon as the key has
 // expired.
 import type { KvClient } from "../../../shared/client/client.ts";
-import { type ClientInternals, CLIENT_INTERNALS } from "../../../shared/client/connection/client-internals.ts";
-import { acquire, type Lock, type Store } from "../../../shared/client/lock.ts";
-import { LockWaiters } from "../../../shared/client/requests/lock-waiters.ts";
+import { type ClientInternals, CLIENT_INTERNALS } from "../../../shared/client/requests/client-internals.ts";
+import { acquire, type Lock, type Store } from "../../../shared/client/locks/lock.ts";
+import { LockWaiters } from "../../../shared/client/locks/lock-waiters.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { type Application, type ApplicationContext, sleep } from "./application.ts";
 import { chance, pick, type Random } from "../world/random.ts";

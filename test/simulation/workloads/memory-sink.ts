@@ -1,7 +1,7 @@
 // The target of a backup or a follower on virtual time.
 import type { Sink } from "../../../coordinator/backup/follower.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
-import { CLIENT_INTERNALS } from "../../../shared/client/connection/client-internals.ts";
+import { CLIENT_INTERNALS } from "../../../shared/client/requests/client-internals.ts";
 import type { LeaderFinder } from "../../../shared/client/connection/leader-finder.ts";
 import type { Application } from "../../../shared/model/applications.ts";
 import type { WatchedChange } from "../../../shared/protocol/client-messages.ts";

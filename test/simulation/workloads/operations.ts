@@ -1,6 +1,6 @@
 // Generates the operations of simulated clients. Conditions use versions and values from earlier
 // responses. No value is written twice, so each value identifies the operation that wrote it.
-import type { OperationMessage } from "../../../shared/client/requests/retry.ts";
+import type { OperationMessage } from "../../../shared/client/requests/retries/retry.ts";
 import type { Level } from "../../../shared/protocol/operations.ts";
 import type { WireValue } from "../../../shared/model/record.ts";
 import type { Invocation } from "../checkers/history.ts";

@@ -2,8 +2,8 @@
 // gaps, that every confirmed message is in it once and no failed one, and that readers catch up.
 import type { KvClient } from "../../../shared/client/client.ts";
 import { headKey, messageKey } from "../../../shared/model/stream.ts";
-import { CLIENT_INTERNALS } from "../../../shared/client/connection/client-internals.ts";
-import { isFinal } from "../../../shared/client/requests/retry-transient.ts";
+import { CLIENT_INTERNALS } from "../../../shared/client/requests/client-internals.ts";
+import { isFinal } from "../../../shared/client/requests/retries/retry-transient.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { type Application, type ApplicationContext, sleep } from "./application.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";

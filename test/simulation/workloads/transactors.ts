@@ -5,7 +5,7 @@
 //   debit, credit  counters: one goes up and the other down, together, often with a bound
 //   seat 1, …      are never deleted: one is taken if another one is free
 //   spare 1, …     are never written: some transactions check all of them
-import type { AtomicMessage, OperationMessage } from "../../../shared/client/requests/retry.ts";
+import type { AtomicMessage, OperationMessage } from "../../../shared/client/requests/retries/retry.ts";
 import type { KvError } from "../../../shared/errors.ts";
 import { ATOMIC_BATCH_KEYS, JOURNAL_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
 import type { AtomicChange, AtomicCheck } from "../../../shared/protocol/atomic.ts";

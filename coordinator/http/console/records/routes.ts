@@ -6,7 +6,7 @@
 import type { FastifyRequest } from "fastify";
 import type { KvClient } from "../../../../shared/client/client.ts";
 import { Turns } from "../../../../shared/client/collections/turns.ts";
-import type { CommitOptions } from "../../../../shared/client/options.ts";
+import type { CommitOptions } from "../../../../shared/client/values/options.ts";
 import { KvError } from "../../../../shared/errors.ts";
 import { KEY_BYTES_MAX } from "../../../../shared/limits.ts";
 import { type MemoryBudget, Reservation } from "../../../../shared/net/memory-budget.ts";

@@ -4,7 +4,7 @@
 import type { KvClient } from "../../../../shared/client/client.ts";
 import { groupsOf, recordKey, recordPrefix, scopeOf } from "../../../../shared/client/collections/format.ts";
 import { ownField } from "../../../../shared/client/collections/values/trees.ts";
-import type { CommitOptions } from "../../../../shared/client/options.ts";
+import type { CommitOptions } from "../../../../shared/client/values/options.ts";
 import { badRequest, KvError } from "../../../../shared/errors.ts";
 import { type Fields, fieldsIn, isObject, jsonIn } from "../../../../shared/json.ts";
 import { quotedKey } from "../../../../shared/text.ts";

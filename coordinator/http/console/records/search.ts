@@ -2,7 +2,7 @@
 // also gets those of the applications.
 
 import type { KvClient } from "../../../../shared/client/client.ts";
-import type { CommitOptions } from "../../../../shared/client/options.ts";
+import type { CommitOptions } from "../../../../shared/client/values/options.ts";
 import { compareKeys } from "../../../../shared/model/record.ts";
 import { findCollections } from "../../../records/definitions.ts";
 import { splitName } from "../../../records/keys.ts";

@@ -1,7 +1,7 @@
 // The tenants that the console offers for a collection. Each visit asks, so the search is short.
 
 import type { KvClient } from "../../../../shared/client/client.ts";
-import type { CommitOptions } from "../../../../shared/client/options.ts";
+import type { CommitOptions } from "../../../../shared/client/values/options.ts";
 import { splitName } from "../../../records/keys.ts";
 import { openCollection } from "../../../records/stored-collection.ts";
 import type { FoundTenants } from "../../../records/tenants.ts";

@@ -2,8 +2,8 @@
 import type { KvClient } from "../../../../shared/client/client.ts";
 import { rootOf, type StoredIndex } from "../../../../shared/client/collections/format.ts";
 import { firstEntries } from "../../../../shared/client/collections/walk.ts";
-import type { CommitOptions } from "../../../../shared/client/options.ts";
-import type { StandardSchema } from "../../../../shared/client/schema.ts";
+import type { CommitOptions } from "../../../../shared/client/values/options.ts";
+import type { StandardSchema } from "../../../../shared/client/values/schema.ts";
 import { KvError } from "../../../../shared/errors.ts";
 import { DEADLINE_MS_MAX } from "../../../../shared/limits.ts";
 import { quotedKey } from "../../../../shared/text.ts";

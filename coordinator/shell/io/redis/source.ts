@@ -7,7 +7,7 @@
 //
 // Expiry is read as the remaining time, so neither the clock of Redis nor ours has to be right.
 
-import { checkKey } from "../../../../shared/client/options.ts";
+import { checkKey } from "../../../../shared/client/values/options.ts";
 import { KEY_BYTES_MAX, TIME_MS_MAX, TTL_MS_MAX } from "../../../../shared/limits.ts";
 import type { WireValue } from "../../../../shared/model/record.ts";
 import { monotonicMs } from "../../../../shared/process/clock.ts";

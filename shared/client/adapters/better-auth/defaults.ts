@@ -4,8 +4,8 @@ import { KvError } from "../../../errors.ts";
 import { type Fields, fieldsIn } from "../../../json.ts";
 import type { KvClient } from "../../client.ts";
 import { rootOf } from "../../collections/format.ts";
-import { RUNS_MAX } from "../../transaction.ts";
-import { CONCURRENT, retryConflicts } from "../../requests/retry-conflicts.ts";
+import { RUNS_MAX } from "../../transactions/transaction.ts";
+import { CONCURRENT, retryConflicts } from "../../requests/retries/retry-conflicts.ts";
 import type { Model } from "./schema.ts";
 
 /** Adds the fields that are new. */

@@ -7,7 +7,7 @@
 import { EventEmitter } from "node:events";
 import { monotonicMs } from "../../../process/clock.ts";
 import { nextIteration, within } from "../../../process/timers.ts";
-import { onAbort } from "../../abort.ts";
+import { onAbort } from "../../waits/abort.ts";
 import { CallOrder } from "./call-order.ts";
 import { Listener } from "./events.ts";
 import { nextClaimAt } from "./operations/claim-and-finish.ts";

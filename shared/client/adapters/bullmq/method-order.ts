@@ -3,7 +3,7 @@
 // The table is applied to the backend's class, so a method needs no code of its own for that, and a
 // method without a row does not compile. call-order.ts does the waiting.
 
-import { untracked } from "../../transactions/forgotten-tx.ts";
+import { untracked } from "../../warnings/forgotten-tx.ts";
 import type { CallOrder } from "./call-order.ts";
 import type { MinimalJob } from "./options.ts";
 

@@ -6,7 +6,7 @@
 // bound as it is.
 import { types } from "node:util";
 import { badRequest } from "../../../errors.ts";
-import { warnOfCollection } from "../../warnings.ts";
+import { warnOfCollection } from "../../warnings/warnings.ts";
 import { scalarOf } from "../arguments.ts";
 import type { Store } from "../store.ts";
 import type { RangeOptions } from "../types.ts";

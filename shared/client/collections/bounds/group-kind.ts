@@ -3,7 +3,7 @@
 // If the first and the last value of a group have one type, so have all between them. The result is
 // never cached, because another group, or this one later, may hold other types.
 import { fieldsIn } from "../../../json.ts";
-import type { Entry } from "../../entry.ts";
+import type { Entry } from "../../values/entry.ts";
 import type { RangeOptions } from "../types.ts";
 import { limitsOf } from "../arguments.ts";
 import { encodeValue, recordKey, type StoredIndex } from "../format.ts";

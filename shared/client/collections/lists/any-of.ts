@@ -3,7 +3,7 @@
 import { types } from "node:util";
 import { badRequest } from "../../../errors.ts";
 import { isObject } from "../../../json.ts";
-import { kindOf } from "../../options.ts";
+import { kindOf } from "../../values/options.ts";
 import type { AnyOf } from "../types.ts";
 
 /**

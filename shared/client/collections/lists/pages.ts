@@ -4,7 +4,7 @@ import { badRequest, KvError } from "../../../errors.ts";
 import { type Fields, isObject } from "../../../json.ts";
 import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, SCAN_LIMIT_DEFAULT } from "../../../limits.ts";
 import { CallDeadline } from "../../connection/takeover-signs.ts";
-import { hasExpired } from "../../deadline.ts";
+import { hasExpired } from "../../waits/deadline.ts";
 import { checkCall } from "../arguments.ts";
 import { Loop, TransactionLoop } from "../loops.ts";
 import type { Page, Queries, Query } from "../queries.ts";

@@ -4,7 +4,7 @@
 // They are only valid until the next scan, because a list has to read them after its entries (I4,
 // I5). For the same reason, scans must not overlap, as those of several groups would.
 import type { ScanAnswer } from "../../../protocol/client-messages.ts";
-import { type Prefetcher, withPrefetcher } from "../../requests/prefetcher.ts";
+import { type Prefetcher, withPrefetcher } from "../../requests/reads/prefetcher.ts";
 import { definitionKey, recordPrefix } from "../format.ts";
 import type { Store } from "../store.ts";
 import { PlainView, type QueryView, type Scanner, type Value } from "../views.ts";

@@ -6,10 +6,10 @@
 import { KvError } from "../../../errors.ts";
 import { asFields, jsonIn } from "../../../json.ts";
 import { ATOMIC_BATCH_KEYS } from "../../../limits.ts";
-import type { Entry } from "../../entry.ts";
-import type { CommitOptions } from "../../options.ts";
-import { isRetryable } from "../../requests/retry-transient.ts";
-import { untracked } from "../../transactions/forgotten-tx.ts";
+import type { Entry } from "../../values/entry.ts";
+import type { CommitOptions } from "../../values/options.ts";
+import { isRetryable } from "../../requests/retries/retry-transient.ts";
+import { untracked } from "../../warnings/forgotten-tx.ts";
 import { limitsOf } from "../arguments.ts";
 import { checkIndexedFields } from "../audit.ts";
 import type { Seen } from "../definition.ts";
@@ -17,7 +17,7 @@ import { definitionKey, entriesOf, parseKey, type StoredIndex } from "../format.
 import type { Store } from "../store.ts";
 import { textOf } from "../views.ts";
 import { CONCURRENT_VISITS } from "../walk.ts";
-import { unordered } from "../../requests/unordered.ts";
+import { unordered } from "../../requests/queues/unordered.ts";
 
 export interface Build {
   readonly store: Store;

@@ -4,7 +4,7 @@
 // damaged record. Until then its entries stay, and reserve its unique values.
 import { isDamaged } from "../../../errors.ts";
 import { COLLECTION_PROBLEMS_MAX } from "../../../limits.ts";
-import type { CommitOptions } from "../../options.ts";
+import type { CommitOptions } from "../../values/options.ts";
 import { limitsOf } from "../arguments.ts";
 import { parseKey } from "../format.ts";
 import type { Store } from "../store.ts";

@@ -1,7 +1,7 @@
 // Asks the schema of one field what a write of a value would store. Nothing here reads a record,
 // and nothing throws, because a query can pass any value.
 import { jsonIn } from "../../../json.ts";
-import type { StandardSchema, Verdict } from "../../schema.ts";
+import type { StandardSchema, Verdict } from "../../values/schema.ts";
 import { isCoerced } from "./losses.ts";
 
 /** What a field makes of these is its fallback, as under `.catch("x")`. */

@@ -3,8 +3,8 @@
 import { types } from "node:util";
 import { type Fields, fieldsIn, jsonIn, jsonTextOf } from "../../../json.ts";
 import { quotedKey } from "../../../text.ts";
-import { type StandardSchema, validated } from "../../schema.ts";
-import { warnOfCollection } from "../../warnings.ts";
+import { type StandardSchema, validated } from "../../values/schema.ts";
+import { warnOfCollection } from "../../warnings/warnings.ts";
 import { SIGNED_YEAR, WITH_OFFSET } from "./dates.ts";
 import type { Declaration } from "../declaration.ts";
 import type { RecordKey } from "../format.ts";

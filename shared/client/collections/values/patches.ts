@@ -3,7 +3,7 @@
 import { badRequest } from "../../../errors.ts";
 import { type Fields, isObject } from "../../../json.ts";
 import { quotedKey } from "../../../text.ts";
-import { warnOfCollection } from "../../warnings.ts";
+import { warnOfCollection } from "../../warnings/warnings.ts";
 import { recordOf } from "../arguments.ts";
 import type { Declaration } from "../declaration.ts";
 import { declares } from "./probes.ts";

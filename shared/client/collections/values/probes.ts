@@ -2,7 +2,7 @@
 // serves as the frame. No probe throws, because its input is made up.
 import { type Fields, fieldsIn, jsonTextOf } from "../../../json.ts";
 import { KvError } from "../../../errors.ts";
-import { type StandardSchema, validated } from "../../schema.ts";
+import { type StandardSchema, validated } from "../../values/schema.ts";
 import { fieldSchemasOf } from "./field-schemas.ts";
 
 /** No schema has this field. */

@@ -1,6 +1,6 @@
 // Parses and serializes records, with shortcuts for a write, which inspects its record many times.
 import { type Fields, fieldsIn } from "../../../json.ts";
-import { toJson } from "../../json.ts";
+import { toJson } from "../../values/json.ts";
 
 interface Parsed {
   readonly text: string;

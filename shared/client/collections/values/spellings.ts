@@ -5,8 +5,8 @@
 // A spelling only counts if the schema confirms it on the record that it finds. The value is never
 // taken from another record: with a derived field or a fallback, that would find the wrong one.
 import { type Fields, fieldsIn } from "../../../json.ts";
-import type { StandardSchema } from "../../schema.ts";
-import { warnOfCollection } from "../../warnings.ts";
+import type { StandardSchema } from "../../values/schema.ts";
+import { warnOfCollection } from "../../warnings/warnings.ts";
 import { conversionsOf } from "./conversions.ts";
 import type { Declaration } from "../declaration.ts";
 import { encodeValue, type IndexedField } from "../format.ts";

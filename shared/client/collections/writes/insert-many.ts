@@ -7,7 +7,7 @@ import { badRequest, KvError } from "../../../errors.ts";
 import { isObject } from "../../../json.ts";
 import { ATOMIC_BATCH_KEYS } from "../../../limits.ts";
 import { clearTimeout, nextIteration, setTimeout } from "../../../process/timers.ts";
-import { onAbort } from "../../abort.ts";
+import { onAbort } from "../../waits/abort.ts";
 import { limitsOf } from "../arguments.ts";
 import { entriesOf, type StoredIndex } from "../format.ts";
 import { withDetails } from "../record-codec.ts";

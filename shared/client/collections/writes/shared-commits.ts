@@ -6,7 +6,7 @@
 import { AsyncResource } from "node:async_hooks";
 import { allSettled } from "../../../all-settled.ts";
 import { KvError } from "../../../errors.ts";
-import type { ClientInternals } from "../../connection/client-internals.ts";
+import type { ClientInternals } from "../../requests/client-internals.ts";
 import type { RecordWriteOptions } from "../types.ts";
 import type { TransactionView, Work } from "../views.ts";
 

@@ -3,7 +3,7 @@
 import { badRequest } from "../../../errors.ts";
 import { type Fields, fieldsIn, jsonTextOf } from "../../../json.ts";
 import { RECORD_ENTRIES_MAX } from "../../../limits.ts";
-import type { StandardSchema } from "../../schema.ts";
+import type { StandardSchema } from "../../values/schema.ts";
 import { declaredIndex, whereOf } from "../arguments.ts";
 import { encodeValue, type IndexedField, type RecordKey, valueOf } from "../format.ts";
 import type { Queries, Query } from "../queries.ts";

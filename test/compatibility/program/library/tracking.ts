@@ -92,7 +92,7 @@ export async function loadLibrary(): Promise<Library> {
 function offerOptions(): void {
   const adapters = readdirSync(path.join(BUILD, "shared/client/adapters")).filter((name) => name.endsWith(".ts"));
   const sources = [
-    "shared/client/options.ts",
+    "shared/client/values/options.ts",
     "shared/client/collections/types.ts",
     "shared/client/embedded/options.ts",
     "coordinator/testing/test-cluster.ts",

@@ -7,7 +7,7 @@ import { Readable } from "node:stream";
 import { gzipSync } from "node:zlib";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { FOLLOW_KEY } from "../../../../coordinator/backup/checkpoint.ts";
-import { Entry } from "../../../../shared/client/entry.ts";
+import { Entry } from "../../../../shared/client/values/entry.ts";
 import { KvError } from "../../../../shared/errors.ts";
 import type { WireValue } from "../../../../shared/model/record.ts";
 import { runLines, runWords } from "../run-shell.ts";

@@ -8,7 +8,7 @@ import { addJob } from "../../../../shared/client/adapters/bullmq/operations/add
 import { HeadCache } from "../../../../shared/client/adapters/bullmq/store/head-cache.ts";
 import { orderAt, waitPlace } from "../../../../shared/client/adapters/bullmq/store/schema.ts";
 import { QueueRegistry, type QueueState } from "../../../../shared/client/adapters/bullmq/store/queue-state.ts";
-import type { Committed } from "../../../../shared/client/results.ts";
+import type { Committed } from "../../../../shared/client/requests/results.ts";
 import { attempt, type KvClient } from "../../../../shared/client/client.ts";
 import { KvError } from "../../../../shared/errors.ts";
 import { PATIENT } from "../../../support/patient.ts";

@@ -3,7 +3,7 @@ import { promisify } from "node:util";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { type SessionData, SessionStore } from "../../../../shared/client/adapters/session.ts";
 import type { KvClient, PutOptions } from "../../../../shared/client/client.ts";
-import { Entry } from "../../../../shared/client/entry.ts";
+import { Entry } from "../../../../shared/client/values/entry.ts";
 import { KvError } from "../../../../shared/errors.ts";
 
 beforeEach(() => void vi.useFakeTimers());

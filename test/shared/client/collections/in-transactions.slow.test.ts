@@ -3,7 +3,7 @@ import fc from "fast-check";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { open } from "../../../../coordinator/embedded/embedded.ts";
 import { anyOf, type KvClient, type Transaction } from "../../../../shared/client/client.ts";
-import { untracked } from "../../../../shared/client/transactions/forgotten-tx.ts";
+import { untracked } from "../../../../shared/client/warnings/forgotten-tx.ts";
 import type { Fields } from "../../../../shared/json.ts";
 import { PATIENT } from "../../../support/patient.ts";
 import { SEED } from "../../../support/seed.ts";

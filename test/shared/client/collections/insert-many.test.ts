@@ -3,7 +3,7 @@ import { getEventListeners } from "node:events";
 import { PassThrough } from "node:stream";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { open } from "../../../../coordinator/embedded/embedded.ts";
-import { Atomic } from "../../../../shared/client/atomic.ts";
+import { Atomic } from "../../../../shared/client/transactions/atomic.ts";
 import { KvError } from "../../../../shared/errors.ts";
 import type { Fields } from "../../../../shared/json.ts";
 import { ATOMIC_BATCH_KEYS } from "../../../../shared/limits.ts";

@@ -1,7 +1,7 @@
 // Records the warnings of collections. A process emits each only once, and runs many tests, so this
 // resets that memory.
 import { afterEach, beforeEach, vi } from "vitest";
-import { warned as emitted } from "../../../../shared/client/warnings.ts";
+import { warned as emitted } from "../../../../shared/client/warnings/warnings.ts";
 
 const codes = new Set<string>();
 

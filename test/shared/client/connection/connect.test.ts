@@ -1,7 +1,7 @@
 // How long `connect` waits, and when a refused token ends the wait.
 import { expect, onTestFinished, test } from "vitest";
 import { connect } from "../../../../shared/client/client.ts";
-import { CLIENT_INTERNALS } from "../../../../shared/client/connection/client-internals.ts";
+import { CLIENT_INTERNALS } from "../../../../shared/client/requests/client-internals.ts";
 import { WRONG_TOKEN } from "../../../../shared/net/auth.ts";
 import { ADMIN, Team } from "../../../coordinator/applications/team.ts";
 import { PATIENT } from "../../../support/patient.ts";

@@ -11,10 +11,10 @@ import {
   requestOf,
   type UpdateMessage,
 } from "../../../../shared/client/connection/wire.ts";
-import { Entry } from "../../../../shared/client/entry.ts";
-import { wireValue } from "../../../../shared/client/options.ts";
-import { backoffMs } from "../../../../shared/client/deadline.ts";
-import { type AtomicMessage, AttemptHistory, RetryBudget } from "../../../../shared/client/requests/retry.ts";
+import { Entry } from "../../../../shared/client/values/entry.ts";
+import { wireValue } from "../../../../shared/client/values/options.ts";
+import { backoffMs } from "../../../../shared/client/waits/deadline.ts";
+import { type AtomicMessage, AttemptHistory, RetryBudget } from "../../../../shared/client/requests/retries/retry.ts";
 import { type ErrorCode, KvError } from "../../../../shared/errors.ts";
 import { lineBytesMax } from "../../../../shared/limits.ts";
 import { LEVELS } from "../../../../shared/protocol/operations.ts";

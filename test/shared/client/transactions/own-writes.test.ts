@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Entry, KvClient, Transaction } from "../../../../shared/client/client.ts";
-import { advanceClockOf } from "../../../../shared/client/test-clock.ts";
+import { advanceClockOf } from "../../../../shared/client/requests/test-clock.ts";
 import { toArray } from "../../../support/to-array.ts";
 import { kv, prepared, root, useStore } from "../collections/users.ts";
 

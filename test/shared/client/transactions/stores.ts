@@ -5,7 +5,7 @@ import path from "node:path";
 import { afterAll, beforeAll } from "vitest";
 import { open } from "../../../../coordinator/embedded/embedded.ts";
 import { connect, type KvClient, type Transaction } from "../../../../shared/client/client.ts";
-import { untracked } from "../../../../shared/client/transactions/forgotten-tx.ts";
+import { untracked } from "../../../../shared/client/warnings/forgotten-tx.ts";
 import { ADMIN, TeamCluster } from "../../../applications/team-cluster.ts";
 import { PATIENT } from "../../../support/patient.ts";
 

@@ -2,7 +2,7 @@
 // a field with a default and a unique index, and changes, drops and adds a sorted index.
 import type { KvClient } from "../../../../shared/client/client.ts";
 import { createCollection } from "../../../../shared/client/collections/collection.ts";
-import type { StandardSchema } from "../../../../shared/client/schema.ts";
+import type { StandardSchema } from "../../../../shared/client/values/schema.ts";
 import type { Fields } from "../../../../shared/json.ts";
 
 export const NAME = "issues";

@@ -1,6 +1,6 @@
 // Stalls one call of a collection between two of its requests, for any time and without a timeout.
 // A call passes its `signal` on to each request, which tells them from those of other calls.
-import type { Atomic } from "../../../../shared/client/atomic.ts";
+import type { Atomic } from "../../../../shared/client/transactions/atomic.ts";
 import type { KvClient } from "../../../../shared/client/client.ts";
 import { replace } from "../../world/virtual-time.ts";
 import type { Limits } from "./library-calls.ts";

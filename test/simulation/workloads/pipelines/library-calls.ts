@@ -11,7 +11,7 @@ import type {
   PutOptions,
   Transaction,
 } from "../../../../shared/client/client.ts";
-import type { OperationMessage } from "../../../../shared/client/requests/retry.ts";
+import type { OperationMessage } from "../../../../shared/client/requests/retries/retry.ts";
 import { KvError } from "../../../../shared/errors.ts";
 import type { Level } from "../../../../shared/protocol/operations.ts";
 import { chance, pick, type Random } from "../../world/random.ts";

@@ -11,7 +11,7 @@
 import { KvError } from "../../../../errors.ts";
 import { utf8Bytes } from "../../../../model/record.ts";
 import { isTooLarge } from "../../../../protocol/atomic.ts";
-import { isTransient } from "../../../requests/retry-transient.ts";
+import { isTransient } from "../../../requests/retries/retry-transient.ts";
 import { undefinedIfForbidden } from "../store/connection.ts";
 import type { QueueState } from "../store/queue-state.ts";
 import { nextOrder } from "../store/schema.ts";

@@ -1,7 +1,7 @@
 // Appends to and trims job logs. Each line is one key, `log/ID/NUMBER`.
 
 import { allSettled } from "../../../../all-settled.ts";
-import { Batcher } from "../../../requests/batcher.ts";
+import { Batcher } from "../../../requests/queues/batcher.ts";
 import { jobError } from "../errors.ts";
 import { type JobRecord, logPrefix, nextOrder } from "../store/schema.ts";
 import { findJob, jobKey } from "../store/job-state.ts";

@@ -11,8 +11,8 @@
 
 import { applicationClockMs, monotonicMs } from "../../../../process/clock.ts";
 import { clearTimeout, setTimeout } from "../../../../process/timers.ts";
-import type { Entry } from "../../../entry.ts";
-import { testClockOf } from "../../../test-clock.ts";
+import type { Entry } from "../../../values/entry.ts";
+import { testClockOf } from "../../../requests/test-clock.ts";
 import type { Connection } from "./connection.ts";
 
 /** A wall clock this close to the cluster's time is used as it is, so conversions are exact. */

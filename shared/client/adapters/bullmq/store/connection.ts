@@ -7,7 +7,7 @@
 import { KvError } from "../../../../errors.ts";
 import { monotonicMs } from "../../../../process/clock.ts";
 import type { KvClient } from "../../../client.ts";
-import { isTransient, retryTransient } from "../../../requests/retry-transient.ts";
+import { isTransient, retryTransient } from "../../../requests/retries/retry-transient.ts";
 
 /** How long transient errors are retried. A failover usually takes less than a second. */
 export const RETRY_MS = 15_000;

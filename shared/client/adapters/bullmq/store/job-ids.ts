@@ -7,7 +7,7 @@
 // block only if it has no jobs and no lease yet, and each add validates the lease. The leader has
 // that one key in its cache. To validate that each job is absent, it would have to ask the nodes.
 
-import { attempt } from "../../../attempt.ts";
+import { attempt } from "../../../values/attempt.ts";
 import type { Connection } from "./connection.ts";
 import { QUORUM, type VersionedCache, type Tx } from "./transaction.ts";
 

@@ -6,8 +6,8 @@
 
 import { hostname } from "node:os";
 import { clearTimeout, setTimeout } from "../../../../process/timers.ts";
-import { isTransient } from "../../../requests/retry-transient.ts";
-import { testClockOf } from "../../../test-clock.ts";
+import { isTransient } from "../../../requests/retries/retry-transient.ts";
+import { testClockOf } from "../../../requests/test-clock.ts";
 import { type Connection, rethrow } from "./connection.ts";
 import { QUORUM } from "./transaction.ts";
 

@@ -12,7 +12,7 @@ import type { Change } from "../../../watches/watch.ts";
 import { Clock } from "./clock.ts";
 import { type ClientSource, Connection, rethrow } from "./connection.ts";
 import { GuardKeys } from "./guard-keys.ts";
-import { CLIENT_INTERNALS } from "../../../connection/client-internals.ts";
+import { CLIENT_INTERNALS } from "../../../requests/client-internals.ts";
 import { checkQueue } from "./limits.ts";
 import { HeadCache } from "./head-cache.ts";
 import { JobIds } from "./job-ids.ts";

@@ -14,9 +14,9 @@ import { KvError } from "../../../../errors.ts";
 import { ATOMIC_BATCH_BYTES, ATOMIC_BATCH_KEYS } from "../../../../limits.ts";
 import { monotonicMs } from "../../../../process/clock.ts";
 import { sleep } from "../../../../process/timers.ts";
-import { Batcher, rejected } from "../../../requests/batcher.ts";
-import { SERIALIZED, retryConflicts } from "../../../requests/retry-conflicts.ts";
-import { isFinal, isTransient, retryTransient } from "../../../requests/retry-transient.ts";
+import { Batcher, rejected } from "../../../requests/queues/batcher.ts";
+import { SERIALIZED, retryConflicts } from "../../../requests/retries/retry-conflicts.ts";
+import { isFinal, isTransient, retryTransient } from "../../../requests/retries/retry-transient.ts";
 import {
   EVENT_TTL_MS,
   type EventRecord,

@@ -4,7 +4,7 @@
 // of `start` opens a new one.
 
 import { KvError } from "../../../../errors.ts";
-import { retryTransient } from "../../../requests/retry-transient.ts";
+import { retryTransient } from "../../../requests/retries/retry-transient.ts";
 import type { Change, Watch } from "../../../watches/watch.ts";
 import type { Connection } from "./connection.ts";
 

@@ -1,0 +1,180 @@
+// `kv.scan`: the pages of a scan as one async iterator. It reads a page when the loop asks for
+// more. And `kv.deletePrefix`, which deletes each page before it reads the next.
+import { badRequest } from "../../errors.ts";
+import { SCAN_LIMIT_DEFAULT, SCAN_LIMIT_MAX } from "../../limits.ts";
+import { deletePages, partlyDeleted } from "../../protocol/delete-pages.ts";
+import type { ScanMessage } from "../connection/wire.ts";
+import type { Entry } from "../values/entry.ts";
+import {
+  checkOptions,
+  checkScan,
+  type CommitOptions,
+  type DeleteOptions,
+  type ScanOptions,
+  type ScanPageOptions,
+} from "../values/options.ts";
+import { onAbort } from "../waits/abort.ts";
+import { withPrefix } from "./prefix.ts";
+import type { OperationRunner } from "./operation.ts";
+import { type ScanPage, toPage } from "./results.ts";
+
+type Item = string | Entry;
+type Step = IteratorResult<Item, void>;
+
+interface PageDeleter {
+  scanPage(options: ScanPageOptions): Promise<ScanPage>;
+  deleteMany(keys: readonly string[], options: DeleteOptions): Promise<PromiseSettledResult<unknown>[]>;
+}
+
+export function scanMessage(options: ScanPageOptions, limit = options.pageKeys, cursor = options.cursor): ScanMessage {
+  const { prefix, reverse, from, to, values } = options;
+  return { op: "scan", prefix: prefix === "" ? undefined : prefix, reverse, from, to, limit, cursor, values };
+}
+
+/**
+ * Behaves like an async generator, except that `return` and `throw` cancel a read. A real one would
+ * take as long to yield the keys of an embedded store as the store takes to read them.
+ */
+export class Scan implements AsyncGenerator<Item, void, undefined> {
+  declare [Symbol.asyncDispose]: () => Promise<void>;
+  readonly #runner: OperationRunner;
+  readonly #clientPrefix: string;
+  #options: ScanPageOptions & ScanOptions;
+  /** The current page, and the place of its next item. */
+  #items: readonly Item[] = [];
+  #place = 0;
+  #cursor: string | undefined;
+  /** How many keys later pages may have. Undefined before the first call. */
+  #left: number | undefined;
+  #isClosed = false;
+  /** Cancels the request for a page. */
+  #reading: AbortController | undefined;
+  /** The calls that have not ended, and the last of them. */
+  #calls = 0;
+  #lastCall: Promise<Step> | undefined;
+
+  static {
+    // For `await using`, and whatever else this version of Node.js gives to generators.
+    Object.setPrototypeOf(this.prototype, async function* () {}.prototype as object);
+  }
+
+  constructor(runner: OperationRunner, options: ScanPageOptions & ScanOptions, clientPrefix: string) {
+    this.#runner = runner;
+    this.#options = options;
+    this.#clientPrefix = clientPrefix;
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+
+  next(): Promise<Step> {
+    return this.#calls === 0 && !this.#needsPage ? Promise.resolve(this.#take()) : this.#inTurn(() => this.#take());
+  }
+
+  return(value?: void | PromiseLike<void>): Promise<Step> {
+    return this.#close(async () => ({ value: await value, done: true }));
+  }
+
+  throw(error: unknown): Promise<Step> {
+    return this.#close(() => {
+      throw error;
+    });
+  }
+
+  get #needsPage(): boolean {
+    return this.#place >= this.#items.length && this.#left !== 0 && !this.#isClosed;
+  }
+
+  #take(): Step {
+    const value = this.#isClosed ? undefined : this.#items[this.#place++];
+    return value === undefined ? { value, done: true } : { value, done: false };
+  }
+
+  #close(answer: () => Promise<Step>): Promise<Step> {
+    this.#isClosed = true;
+    this.#reading?.abort();
+    return this.#inTurn(answer);
+  }
+
+  /** Answers after all earlier calls, and once there is an item or the scan has ended. */
+  #inTurn(answer: () => Step | Promise<Step>): Promise<Step> {
+    const run = async (): Promise<Step> => {
+      try {
+        while (this.#needsPage) this.#turnTo(await this.#readPage());
+      } catch (error) {
+        this.#left = 0;
+        if (!this.#isClosed) throw error;
+      } finally {
+        this.#calls--;
+      }
+      return answer();
+    };
+    const earlier = this.#calls++ > 0 ? this.#lastCall : undefined;
+    return (this.#lastCall = earlier ? earlier.then(run, run) : run());
+  }
+
+  #turnTo({ keys, entries, cursor }: ScanPage): void {
+    this.#items = entries ?? keys;
+    this.#place = 0;
+    this.#cursor = cursor;
+    this.#left = cursor === undefined ? 0 : (this.#left ?? 0) - keys.length;
+  }
+
+  #readPage(): Promise<ScanPage> {
+    const prefix = this.#clientPrefix;
+    if (this.#left === undefined) {
+      checkScan("scan", this.#options, prefix);
+      this.#left = this.#options.limit ?? Infinity;
+      this.#options = { ...this.#options };
+    }
+    const options = this.#options;
+    const message = scanMessage(options, Math.min(options.pageKeys ?? SCAN_LIMIT_DEFAULT, this.#left), this.#cursor);
+    // `run` would read locally, too, but only after the costly AbortController is made.
+    const whole = prefix === "" ? message : (withPrefix(message, prefix) as ScanMessage);
+    const local = this.#runner.mayReadLocally(whole, options) ? this.#runner.localReads : undefined;
+    const page = local?.scan(whole, prefix);
+    return local && page ? local.deliver(toPage(page)) : this.#request(message, local !== undefined);
+  }
+
+  async #request(message: ScanMessage, needsRequest: boolean): Promise<ScanPage> {
+    const { signal, timeoutMs } = this.#options;
+    const reading = (this.#reading = new AbortController());
+    if (signal?.aborted) reading.abort();
+    const unsubscribe = onAbort(signal, () => reading.abort());
+    try {
+      return await this.#runner.run(
+        message,
+        { timeoutMs, signal: reading.signal, needsRequest },
+        toPage,
+        this.#clientPrefix,
+      );
+    } finally {
+      this.#reading = undefined;
+      unsubscribe();
+    }
+  }
+}
+
+export async function deletePrefix(client: PageDeleter, prefix: string, options: CommitOptions): Promise<number> {
+  if (typeof prefix !== "string" || prefix === "")
+    throw badRequest('deletePrefix needs text that is not empty, as in deletePrefix("cache:"); nothing was sent');
+  checkOptions("deletePrefix", options);
+  const { timeoutMs, signal } = options;
+  async function* pages(): AsyncGenerator<ScanPage> {
+    let cursor: string | undefined;
+    do {
+      const page = await client.scanPage({ prefix, cursor, pageKeys: SCAN_LIMIT_MAX, timeoutMs, signal });
+      yield page;
+      ({ cursor } = page);
+    } while (cursor !== undefined);
+  }
+  let deleted = 0;
+  try {
+    const deleteKeys = (keys: readonly string[]): Promise<PromiseSettledResult<unknown>[]> =>
+      client.deleteMany(keys, { found: false, timeoutMs, signal });
+    return await deletePages(pages(), deleteKeys, (total) => (deleted = total));
+  } catch (error) {
+    throw partlyDeleted("deletePrefix", error, deleted);
+  }
+}

@@ -1,0 +1,176 @@
+// Builds an atomic multi-key write (`kv.atomic()`): version checks and changes in one request.
+//
+//   await kv.atomic().check("ann@b.c", null).put("ann@b.c", "1").put("user:1", json).commit();
+import { KvError } from "../../errors.ts";
+import { atomicBytes, type AtomicCheck, type AtomicRequest, type KeyChange } from "../../protocol/atomic.ts";
+import type { WireValue } from "../../model/record.ts";
+import { wireBounds } from "../values/bounds.ts";
+import { knownOptions } from "../warnings/warnings.ts";
+import { toJson } from "../values/json.ts";
+import {
+  type ChangeOptions,
+  checkIsCommitted,
+  checkKey,
+  checkOptions,
+  type CommitOptions,
+  type Conditions,
+  type CounterOptions,
+  NO_OPTIONS,
+} from "../values/options.ts";
+import type { Committed } from "../requests/results.ts";
+import type { NewMessage } from "../streams/format.ts";
+import type { StreamOf } from "../streams/stream.ts";
+
+export interface AtomicHost {
+  readonly client?: object;
+  /** @throws KvError BAD_REQUEST, TOO_LARGE */
+  readonly wireValue: (value: unknown) => WireValue;
+  /** @throws KvError BAD_REQUEST, INVALID_VALUE, TOO_LARGE */
+  readonly message: <Value>(stream: StreamOf<Value>, value: Value) => NewMessage;
+  readonly commit: (
+    request: AtomicRequest<KeyChange>,
+    messages: readonly NewMessage[],
+    options: CommitOptions,
+  ) => Promise<Committed>;
+}
+
+type Precondition = (options: CommitOptions) => Promise<void>;
+
+/**
+ * A set of version checks and changes that commit atomically. Nothing is sent before `commit`. The
+ * checks see the state before the changes. Changes to one key apply in order, and the condition of
+ * one sees the earlier ones. If a check or a condition does not hold, nothing changes.
+ */
+export class Atomic {
+  readonly #host: AtomicHost;
+  readonly #checks: AtomicCheck[] = [];
+  readonly #changes: KeyChange[] = [];
+  readonly #messages: NewMessage[] = [];
+  readonly #preconditions: Precondition[] = [];
+  #isCommitted = false;
+
+  /** Use `kv.atomic()`. */
+  constructor(host: AtomicHost) {
+    this.#host = host;
+  }
+
+  /** For adapters: the client that commits the changes, if they are an `Atomic` of this module. */
+  static clientOf(changes: object): object | undefined {
+    return #host in changes ? changes.#host.client : undefined;
+  }
+
+  /** For transactions: the change that was just added, as it will be sent. */
+  static lastChangeOf(changes: Atomic): KeyChange {
+    return changes.#changes.at(-1) as KeyChange;
+  }
+
+  /** For transactions: the ranges that they have read. */
+  static checkRanges(changes: Atomic, ranges: readonly AtomicCheck[]): void {
+    changes.#checks.push(...ranges);
+  }
+
+  /** For adapters: the commit waits for this before it sends anything, and fails with it. */
+  static require(changes: Atomic, precondition: Precondition): void {
+    changes.#preconditions.push(precondition);
+  }
+
+  /**
+   * Commits only if the key still has this version (compare-and-set). Null: only if it is absent.
+   * @param version From `get`, `put` or an earlier commit. An entry is accepted, too.
+   */
+  check(key: string, version: string | { readonly version: string } | null): this {
+    this.#checkIsOpen();
+    checkKey(key);
+    const wanted = typeof version === "object" && version !== null ? version.version : version;
+    if (wanted !== null && (typeof wanted !== "string" || wanted === ""))
+      throw new KvError("BAD_REQUEST", "check needs a version that get or put returned, or null; nothing was sent");
+    checkIsCommitted(wanted);
+    this.#checks.push({ key, version: wanted });
+    return this;
+  }
+
+  /** Stores a value, with the expiry and the condition that `kv.put` takes. */
+  put(key: string, value: string | Uint8Array, options: ChangeOptions = NO_OPTIONS): this {
+    this.#checkIsOpen();
+    checkKey(key);
+    checkOptions("put in a transaction", options);
+    const { ttlMs, expiresAt, keepTtl = false, ifAbsent = false, ifPresent = false } = options;
+    this.#changes.push({
+      op: "put",
+      key,
+      value: this.#host.wireValue(value),
+      ...(ttlMs !== undefined && { ttlMs }),
+      ...(expiresAt && { expiresAt: expiresAt.getTime() }),
+      ...(keepTtl && { keepTtl }),
+      ...(ifAbsent && { ifAbsent }),
+      ...(ifPresent && { ifPresent }),
+      ...this.#wireConditions(options),
+    });
+    return this;
+  }
+
+  /** Stores a value as JSON, as `kv.putJson` does. */
+  putJson<Value>(key: string, value: Value, options?: ChangeOptions): this {
+    return this.put(key, toJson(key, value), options);
+  }
+
+  /** Deletes the key if it exists, or on a condition, as `kv.delete` does. */
+  delete(key: string, options: Conditions | undefined): this;
+  // A signature of its own, so that it can be the callback of `forEach`.
+  delete(key: string): this;
+  delete(key: string, options?: Conditions): this {
+    this.#checkIsOpen();
+    checkKey(key);
+    const conditions = knownOptions("delete in a transaction", options, ["ifVersion", "ifValue"]);
+    checkOptions("delete", conditions);
+    this.#changes.push({ op: "delete", key, ...this.#wireConditions(conditions) });
+    return this;
+  }
+
+  #wireConditions({ ifVersion, ifValue }: Conditions): { readonly ifVersion?: string; readonly ifValue?: WireValue } {
+    if (ifVersion !== undefined) return { ifVersion };
+    return ifValue === undefined ? {} : { ifValue: this.#host.wireValue(ifValue) };
+  }
+
+  /**
+   * Adds to a counter, as `kv.increment` does. If the counter would pass `min` or `max`, the whole
+   * commit fails with OUT_OF_BOUNDS.
+   */
+  increment(key: string, by: number | bigint = 1, options?: CounterOptions): this {
+    this.#checkIsOpen();
+    checkKey(key);
+    if (typeof by !== "bigint" && !Number.isSafeInteger(by))
+      throw new KvError("BAD_REQUEST", `by must be a whole number, not ${String(by)}; nothing was sent`);
+    const { ttlMs, ...bounds } = knownOptions("increment in a transaction", options, ["ttlMs", "min", "max"]);
+    checkOptions("increment", { ttlMs });
+    this.#changes.push({ op: "increment", key, by: String(by), ...wireBounds(bounds), ...(ttlMs && { ttlMs }) });
+    return this;
+  }
+
+  /** Appends a message to a stream, as `stream.add` does. */
+  add<Value>(stream: StreamOf<Value>, value: Value): this {
+    this.#checkIsOpen();
+    this.#messages.push(this.#host.message(stream, value));
+    return this;
+  }
+
+  /**
+   * Applies all changes atomically. On failure, check `error.outcome`, as for `put`.
+   * @throws KvError CONDITION_FAILED if a check or a condition fails: `details.key` is its key, and
+   * `details.version` the current version. OUT_OF_BOUNDS if an increment would pass `min` or `max`.
+   * Also NOT_A_NUMBER, TOO_LARGE, TIMEOUT, …
+   */
+  async commit(options: CommitOptions = NO_OPTIONS): Promise<Committed> {
+    checkOptions("commit", options);
+    this.#checkIsOpen();
+    this.#isCommitted = true;
+    atomicBytes(this.#checks, this.#changes);
+    if (this.#preconditions.length > 0) await Promise.all(this.#preconditions.map((holds) => holds(options)));
+    return await this.#host.commit({ checks: this.#checks, changes: this.#changes }, this.#messages, options);
+  }
+
+  #checkIsOpen(): void {
+    if (this.#isCommitted)
+      throw new KvError("BAD_REQUEST", "commit was called before: begin a new one with kv.atomic(); nothing was sent");
+  }
+}

@@ -1,0 +1,445 @@
+// `kv.transaction`: serializable, optimistic transactions. The function reads keys and buffers
+// writes. The commit is one `atomic` request that also validates the versions and ranges that were
+// read. After a conflict, the function runs again.
+//
+// Reads are not from a snapshot. So the function's result or exception only counts once its read
+// set has been validated.
+import { allSettled } from "../../all-settled.ts";
+import { type ErrorCode, KvError, MAY_HAVE_HAPPENED } from "../../errors.ts";
+import { ATOMIC_CHECKED_KEYS_MAX, SCAN_LIMIT_DEFAULT } from "../../limits.ts";
+import { monotonicMs } from "../../process/clock.ts";
+import { clearTimeout, setTimeout, within } from "../../process/timers.ts";
+import { givenOf, type KeyChange } from "../../protocol/atomic.ts";
+import { Atomic } from "./atomic.ts";
+import { bufferedEntry } from "./buffered-entry.ts";
+import { type OwnPage, RangeReads } from "./range-reads.ts";
+import { CLIENT_INTERNALS } from "../requests/client-internals.ts";
+import { type Committed, rejected, type ScanPageWithEntries } from "../requests/results.ts";
+import type { Entry } from "../values/entry.ts";
+import { endTracking, noticeChange, type WriteTracker } from "../warnings/forgotten-tx.ts";
+import { toJson } from "../values/json.ts";
+import {
+  type ChangeOptions,
+  checkScan,
+  type CommitOptions,
+  type Conditions,
+  type CounterOptions,
+  NO_OPTIONS,
+  type OperationOptions,
+  type ScanOptions,
+  type ScanPageOptions,
+} from "../values/options.ts";
+import { onAbort } from "../waits/abort.ts";
+import type { CloseGate } from "../requests/close-gate.ts";
+import { retryConflicts, CONCURRENT, conflictingKey } from "../requests/retries/retry-conflicts.ts";
+import { unordered } from "../requests/queues/unordered.ts";
+import type { StreamOf } from "../streams/stream.ts";
+
+export const RUNS_MAX = 20;
+/** Guesses must not take a commit past its limit, and adapters add checks of their own. */
+const READS_WITH_GUESSES_MAX = ATOMIC_CHECKED_KEYS_MAX / 2;
+/** The read set cannot be validated: too many keys, or a read-only token. */
+const NOT_CHECKABLE: ReadonlySet<ErrorCode> = new Set(["BAD_REQUEST", "TOO_LARGE", "FORBIDDEN"]);
+const COMPARISONS = ["ifVersion", "ifValue", "ifAbsent"] as const;
+const SELF_CONFLICT =
+  ". If its function writes there without tx, that is the cause, and the write was applied in each attempt";
+
+interface Store {
+  get(key: string, options: OperationOptions): Promise<Entry | null>;
+  scanPage(options: ScanPageOptions): Promise<ScanPageWithEntries>;
+  atomic(): Atomic;
+}
+
+interface Reads {
+  readonly get: (key: string) => Promise<Entry | null>;
+  readonly scanPage: Store["scanPage"];
+}
+
+/** The client for a transaction that `gate` holds. */
+export function continuing(client: Store, gate: CloseGate): Store {
+  return {
+    get: (key, options) => gate.continue(() => client.get(key, options)),
+    scanPage: (options) => gate.continue(() => client.scanPage(options)),
+    atomic: () => gate.continue(() => client.atomic()),
+  };
+}
+
+type Work<Result> = (transaction: Transaction) => Promise<Result> | Result;
+
+export class Transaction {
+  readonly #store: Store;
+  readonly #options: CommitOptions;
+  /** Of all runs, on the monotonic clock. */
+  readonly #deadlineAtMs: number;
+  readonly #atomic: Atomic;
+  readonly #read = new Map<string, Promise<Entry | null>>();
+  /** The keys of `#read` that only `guess` has read. */
+  #guessed: Set<string> | undefined;
+  /** The keys of `#read` that were assumed, and not read. */
+  #assumed: Set<string> | undefined;
+  /** The last change of each key. */
+  readonly #written = new Map<string, KeyChange>();
+  #ranges: RangeReads | undefined;
+  #hasMessages = false;
+  /** The commit has its final changes. */
+  #isSealed = false;
+  /** The function has ended, or has outlasted the deadline. */
+  #isOver = false;
+  #commit: Promise<Committed | undefined> | undefined;
+  /** The function itself has called `commit`. */
+  #commitsEarly = false;
+
+  /** Use `kv.transaction`. */
+  constructor(store: Store, options: CommitOptions, deadlineAtMs = Infinity) {
+    this.#deadlineAtMs = deadlineAtMs;
+    this.#store = store;
+    this.#options = unordered(options); // C23
+    this.#atomic = store.atomic();
+  }
+
+  /** For adapters: what the commit sends, if the changes are a `Transaction` of this module. */
+  static atomicOf(changes: object): Atomic | undefined {
+    return #atomic in changes ? changes.#atomic : undefined;
+  }
+
+  /** For collections: the last change of each key. */
+  static writtenBy(transaction: Transaction): ReadonlyMap<string, KeyChange> {
+    return transaction.#written;
+  }
+
+  /** For collections: a read that is validated only if the commit has capacity for it. */
+  static guess(transaction: Transaction, key: string): Promise<Entry | null> {
+    const guessed = (transaction.#guessed ??= new Set());
+    const isGuess = guessed.has(key) || !transaction.#read.has(key);
+    const entry = transaction.get(key);
+    if (isGuess) guessed.add(key);
+    return entry;
+  }
+
+  /** For collections: stands in for a read. The commit validates it like one. */
+  static assume(transaction: Transaction, key: string, entry: Entry | null): void {
+    if (transaction.#read.has(key) || transaction.#written.has(key)) return;
+    transaction.#read.set(key, Promise.resolve(entry));
+    (transaction.#assumed ??= new Set()).add(key);
+  }
+
+  /** Whether the commit has failed because of what the run has assumed. */
+  static wasMisled(transaction: Transaction, error: unknown): boolean {
+    return transaction.#assumed?.has(conflictingKey(error) ?? "") === true;
+  }
+
+  /** For collections: reads within its limits, which miss its writes and are not validated. */
+  static unchecked(transaction: Transaction): Reads {
+    return {
+      get: async (key) => await transaction.#store.get(key, { ...transaction.#limits, consistency: "quorum" }),
+      scanPage: ({ prefix, from, to, reverse, values, pageKeys, cursor }) => {
+        const { timeoutMs, signal } = transaction.#limits;
+        return transaction.#store.scanPage({ prefix, from, to, reverse, values, pageKeys, cursor, timeoutMs, signal });
+      },
+    };
+  }
+
+  /** What an error calls the range with this prefix. Undefined if the run has not scanned it. */
+  static rangeAt(transaction: Transaction, prefix: string): string | undefined {
+    return transaction.#ranges?.nameOf(prefix);
+  }
+
+  /** For collections: the commit does not validate this read. */
+  static dropRead(transaction: Transaction, key: string): void {
+    transaction.#read.delete(key);
+  }
+
+  /**
+   * Reads a value. If another client changes it before the commit, the transaction runs again.
+   * It sees this transaction's puts and deletes. Such an entry has no real `version` yet.
+   * @throws KvError BAD_REQUEST after an increment of the key, a condition or `keepTtl`
+   */
+  async get(key: string): Promise<Entry | null> {
+    if (this.#commitsEarly && this.#isSealed) return await this.#getAfterCommit(key);
+    const change = this.#written.get(key);
+    if (change) return bufferedEntry(change, Atomic.clientOf(this.#atomic));
+    // At level `one`, every run might read the same stale value.
+    const known = this.#read.get(key) ?? this.#store.get(key, { ...this.#limits, consistency: "quorum" });
+    this.#read.set(key, known);
+    this.#guessed?.delete(key);
+    return await known;
+  }
+
+  async #getAfterCommit(key: string): Promise<Entry | null> {
+    await this.#commit;
+    return await this.#store.get(key, { ...this.#options, consistency: "quorum" });
+  }
+
+  /**
+   * Scans one partition in order, with this transaction's own puts and deletes. If another client
+   * adds or deletes a key in the pages that were read, the transaction runs again. Each value counts
+   * as a `get`.
+   *
+   * ```ts
+   * await kv.transaction(async (tx) => {
+   *   for await (const key of tx.scan({ prefix: "cart:ann~" })) tx.delete(key);
+   * });
+   * ```
+   *
+   * @throws KvError BAD_REQUEST unless the prefix has a partition key, such as `cart:ann~`
+   */
+  scan(
+    options: Omit<ScanOptions, "timeoutMs" | "signal"> & { readonly values: true },
+  ): AsyncGenerator<Entry, void, undefined>;
+  scan(
+    options?: Omit<ScanOptions, "timeoutMs" | "signal"> & { readonly values?: false | undefined },
+  ): AsyncGenerator<string, void, undefined>;
+  async *scan(options: ScanOptions & ScanPageOptions = NO_OPTIONS): AsyncGenerator<string | Entry> {
+    checkScan("tx.scan", options, CLIENT_INTERNALS.get(Atomic.clientOf(this.#atomic) as object)?.prefix ?? "");
+    const { prefix, from, to, reverse, values, limit = Infinity, pageKeys = SCAN_LIMIT_DEFAULT } = options;
+    let left = limit;
+    let cursor: string | undefined;
+    do {
+      const page = await this.#page({ prefix, from, to, reverse, values, pageKeys: Math.min(pageKeys, left), cursor });
+      for (const key of page.keys) {
+        const item = values === true ? await this.#entryIn(page, key) : key;
+        // The loop has deleted it. Or an earlier get has missed it, and this run cannot commit.
+        if (item === null || this.#written.get(key)?.op === "delete") continue;
+        yield item;
+        left--;
+      }
+      ({ cursor } = page);
+    } while (cursor !== undefined && left > 0);
+  }
+
+  /** A `get` that needs no request. */
+  #entryIn({ stored }: OwnPage, key: string): Promise<Entry | null> {
+    const entry = stored.get(key);
+    if (entry && !this.#read.has(key) && !this.#written.has(key)) this.#read.set(key, Promise.resolve(entry));
+    return this.get(key);
+  }
+
+  /**
+   * For collections. The key of an index entry decides its value, so no value is validated.
+   * @param name What an error calls the range.
+   */
+  static async scanPage(tx: Transaction, options: ScanPageOptions, name: string): Promise<ScanPageWithEntries> {
+    const { keys, stored, cursor } = await tx.#page({ ...options, values: true }, name);
+    const entries: Entry[] = [];
+    for (const key of keys) entries.push(stored.get(key) ?? ((await tx.get(key)) as Entry));
+    return { keys, entries, ...(cursor !== undefined && { cursor }) };
+  }
+
+  #page(options: ScanPageOptions, name?: string): Promise<OwnPage> {
+    Transaction.checkIsOpen(this);
+    this.#ranges ??= new RangeReads(Transaction.unchecked(this).scanPage, this.#written);
+    return this.#ranges.page(options, name);
+  }
+
+  /** Stores a value at commit. If its condition does not hold, the transaction fails. */
+  put(key: string, value: string | Uint8Array, options?: ChangeOptions): void {
+    this.#changes.put(key, value, options);
+    this.#recordChange();
+  }
+
+  /** Stores a value as JSON at commit. */
+  putJson<Value>(key: string, value: Value, options?: ChangeOptions): void {
+    this.put(key, toJson(key, value), options);
+  }
+
+  /** Deletes a key at commit. */
+  delete(key: string, options: Conditions | undefined): void;
+  // A signature of its own, so that it can be the callback of `forEach`.
+  delete(key: string): void;
+  delete(key: string, options?: Conditions): void {
+    this.#changes.delete(key, options);
+    this.#recordChange();
+  }
+
+  /**
+   * Adds to a counter at commit. Concurrent increments do not conflict with it. If the counter
+   * would pass `min` or `max`, the transaction fails with OUT_OF_BOUNDS.
+   */
+  increment(key: string, by?: number | bigint, options?: CounterOptions): void {
+    this.#changes.increment(key, by, options);
+    this.#recordChange();
+  }
+
+  #recordChange(): void {
+    const change = Atomic.lastChangeOf(this.#atomic);
+    this.#written.set(change.key, change);
+    // A compare-and-set validates its read by itself.
+    if (givenOf(change, COMPARISONS).length === 0) noticeChange(this, change.key);
+  }
+
+  /** Appends a message to a stream at commit. Concurrent adds do not conflict with it. */
+  add<Value>(stream: StreamOf<Value>, value: Value): void {
+    this.#changes.add(stream, value);
+    this.#hasMessages = true;
+  }
+
+  /**
+   * Commits now, and ends the transaction. After a success, the function does not run again.
+   * @deprecated Return from the function instead: `kv.transaction` then commits.
+   */
+  commit(hasFailed = false): Promise<Committed | undefined> {
+    if (this.#commit) return this.#commit;
+    if (this.#isOver) return rejected(hasEnded());
+    if (hasFailed) return this.#send(true);
+    this.#commitsEarly = true;
+    endTracking(this);
+    this.#commit = this.#send(false);
+    this.#commit.catch(() => {}); // `run` reports it, also if the function does not await it
+    return this.#commit;
+  }
+
+  /**
+   * One run of `kv.transaction`.
+   * @returns how the function has ended
+   * @throws KvError of the commit, or at the deadline
+   */
+  static async run<Result>(tx: Transaction, work: Work<Result>): Promise<PromiseSettledResult<Result>> {
+    let ended: PromiseSettledResult<Result> | undefined;
+    const running = allSettled([(async () => await work(tx))()]).then(([result]) => (ended = result));
+    await (tx.#deadlineAtMs === Infinity ? running : within(running, tx.#deadlineAtMs - monotonicMs()));
+    tx.#isOver = true;
+    endTracking(tx);
+    if (tx.#commit) return await tx.#commit.then(() => running);
+    if (!ended) throw await tx.#errorAtDeadline();
+    await (ended.status === "rejected" ? tx.#send(true) : (tx.#commit = tx.#send(false)));
+    return ended;
+  }
+
+  /**
+   * @param hasFailed The function threw: validate the reads, and write nothing.
+   * @throws KvError CONDITION_FAILED if a key that was read has changed
+   */
+  async #send(hasFailed: boolean): Promise<Committed | undefined> {
+    for (const key of this.#guessed ?? []) if (this.#read.size > READS_WITH_GUESSES_MAX) this.#read.delete(key);
+    const reads = await this.#readsEnded();
+    const failure = reads.find((read) => read.status === "rejected");
+    // A single get is always consistent. And if a read has failed, so has the function.
+    if (hasFailed && (failure || (reads.length < 2 && !this.#ranges))) return undefined;
+    if (failure) throw failure.reason;
+    const atomic = hasFailed ? this.#store.atomic() : this.#atomic;
+    for (const [key, entry] of this.#read) atomic.check(key, await entry);
+    // After a failure, late writes are discarded like the others.
+    this.#isSealed ||= !hasFailed;
+    if (this.#read.size === 0 && !this.#ranges && this.#written.size === 0 && !this.#hasMessages) return undefined;
+    try {
+      if (this.#ranges) Atomic.checkRanges(atomic, this.#ranges.checksBeside(this.#read.size)); // R1
+      return await (this.#hasMessages && !hasFailed ? this.#commitMessages() : atomic.commit(this.#limits));
+    } catch (error) {
+      if (hasFailed && error instanceof KvError && NOT_CHECKABLE.has(error.code)) return undefined;
+      throw error;
+    }
+  }
+
+  #readsEnded(): Promise<PromiseSettledResult<unknown>[]> {
+    return allSettled<unknown>([...this.#read.values(), ...(this.#ranges?.pages ?? [])]);
+  }
+
+  /** A commit with messages has several requests, and its `timeoutMs` applies to each. */
+  async #commitMessages(): Promise<Committed> {
+    const { timeoutMs: leftMs, signal } = this.#limits;
+    if (leftMs === undefined || signal?.aborted) return await this.#atomic.commit(this.#options);
+    const ending = new AbortController();
+    const timer = setTimeout(() => ending.abort(), leftMs);
+    const unsubscribe = onAbort(signal, () => ending.abort());
+    try {
+      return await this.#atomic.commit({ ...this.#options, signal: ending.signal });
+    } catch (error) {
+      if (!(error instanceof KvError) || error.details["aborted"] !== true || signal?.aborted) throw error;
+      if (error.outcome === "failed") throw this.#tooLate();
+      throw new KvError("TIMEOUT", `the commit was not confirmed within timeoutMs${MAY_HAVE_HAPPENED}`);
+    } finally {
+      clearTimeout(timer);
+      unsubscribe();
+    }
+  }
+
+  /** The error of a read that the function has waited for, or else one about the deadline. */
+  async #errorAtDeadline(): Promise<unknown> {
+    const reads = await this.#readsEnded();
+    return reads.find((read) => read.status === "rejected")?.reason ?? this.#tooLate();
+  }
+
+  /**
+   * Validates the reads by repeating them, which a read-only token may do, unlike a commit. It
+   * misses an absent key that had a value in between.
+   * @throws KvError CONDITION_FAILED if a key has changed
+   */
+  static async readAgain(transaction: Transaction): Promise<void> {
+    const again = new Transaction(transaction.#store, transaction.#options, transaction.#deadlineAtMs);
+    for (const [key, entry] of transaction.#read)
+      if ((await entry)?.version !== (await again.get(key))?.version)
+        throw new KvError("CONDITION_FAILED", `"${key}" has changed`, { key });
+  }
+
+  /** The options of a request that is sent now. @throws KvError CANCELLED after the deadline */
+  get #limits(): CommitOptions {
+    if (this.#deadlineAtMs === Infinity) return this.#options;
+    const timeoutMs = Math.ceil(this.#deadlineAtMs - monotonicMs());
+    if (timeoutMs < 1) throw this.#tooLate();
+    return { ...this.#options, timeoutMs: Math.min(timeoutMs, this.#options.timeoutMs ?? timeoutMs) };
+  }
+
+  #tooLate(): KvError {
+    const cause = `the transaction did not reach its commit within its timeoutMs of ${this.#options.timeoutMs} ms`;
+    return new KvError("CANCELLED", `${cause}; nothing was changed`);
+  }
+
+  /** @throws KvError BAD_REQUEST or PARTIAL if a write could not be part of the commit */
+  static checkIsOpen(transaction: Transaction): void {
+    if (!transaction.#isSealed) return;
+    if (!transaction.#commitsEarly) throw hasEnded();
+    // This error may become that of the whole transaction, which has not failed.
+    throw new KvError("PARTIAL", "tx.commit() has ended the transaction without this write: remove that call");
+  }
+
+  get #changes(): Atomic {
+    Transaction.checkIsOpen(this);
+    return this.#atomic;
+  }
+}
+
+function hasEnded(): KvError {
+  return new KvError("BAD_REQUEST", "the transaction has ended: await its work inside the function; nothing was sent");
+}
+
+/**
+ * @param work May run several times.
+ * @param tracker If it is a function of the application, which may also write without `tx`.
+ */
+export async function runTransaction<Result>(
+  store: Store,
+  work: Work<Result>,
+  options: CommitOptions = NO_OPTIONS,
+  tracker?: WriteTracker,
+): Promise<Result> {
+  const { timeoutMs, signal } = options;
+  const deadlineAtMs = monotonicMs() + (timeoutMs ?? Infinity);
+  const tracked: Work<Result> = tracker ? (tx) => tracker.track(tx, work) : work;
+  let latest: Transaction;
+  const begin = (): Transaction => (latest = new Transaction(store, options, deadlineAtMs));
+  const rangeAt = (prefix: string): string | undefined => Transaction.rangeAt(latest, prefix);
+  const run = (): Promise<PromiseSettledResult<Result>> => {
+    const tx = begin();
+    return Transaction.run(tx, tracked).catch((error: unknown) => {
+      // A wrong assumption is no sign of contention, so it needs no backoff.
+      if (Transaction.wasMisled(tx, error)) return Transaction.run(begin(), tracked);
+      throw error;
+    });
+  };
+  let ended: PromiseSettledResult<Result>;
+  try {
+    ended = await retryConflicts(run, { runsMax: RUNS_MAX, backoff: CONCURRENT, deadlineAtMs, signal, rangeAt });
+  } catch (error) {
+    throw tracker ? narrowed(error, conflictingKey(error) === undefined ? "" : SELF_CONFLICT) : error;
+  }
+  // Thrown outside the loop: a CONDITION_FAILED from the function itself is no conflict.
+  if (ended.status === "rejected") throw ended.reason;
+  return ended.value;
+}
+
+/** "Nothing was changed" would also speak for the writes that the function has made without `tx`. */
+function narrowed(error: unknown, advice: string): unknown {
+  if (!(error instanceof KvError)) return error;
+  const text = error.message.replace("nothing was changed", "the transaction changed nothing") + advice;
+  return text === error.message ? error : new KvError(error.code, text, error.details);
+}

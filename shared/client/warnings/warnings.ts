@@ -1,0 +1,51 @@
+// Warnings about calls that are probably mistakes. Released programs may make them, and must keep
+// working, so they cannot be refused.
+
+import { isObject } from "../../json.ts";
+import { quotedKey } from "../../text.ts";
+
+/** The topics and codes that this process has had. */
+export const warned = new Set<string>();
+
+/** Warns once per topic and process. */
+export function warnOnce(topic: string, text: string): void {
+  if (warned.has(topic)) return;
+  warned.add(topic);
+  process.emitWarning(`holdfast: ${topic} ${text}`);
+}
+
+/**
+ * Warns once per kind of mistake and process.
+ * @param code Names the kind, for `warning.code` and `node --disable-warning`: `HOLDFAST_…`.
+ * @param text Names the call and the remedy. It goes to logs, so it has no keys or values.
+ */
+export function warnWithCode(code: string, text: string): void {
+  emitOnce(code, text, code);
+}
+
+/** As `warnWithCode`, but once for each collection, so that one does not hide another's mistake. */
+export function warnOfCollection(collection: string, code: string, text: string): void {
+  emitOnce(`${code} ${collection}`, `in the collection ${quotedKey(collection)}, ${text}`, code);
+}
+
+function emitOnce(topic: string, text: string, code: string): void {
+  if (warned.has(topic)) return;
+  warned.add(topic);
+  process.emitWarning(`holdfast: ${text}`, { code });
+}
+
+/**
+ * The options that a lenient call takes. Any other one causes a warning.
+ * @param options Anything but an object counts as none, such as the index that `forEach` passes.
+ */
+export function knownOptions<Options extends object>(
+  call: string,
+  options: Options | undefined,
+  known: readonly (keyof Options & string)[],
+): Partial<Options> {
+  if (typeof options === "string") warnOnce(call, `ignores text in place of its options: ${known.join(", ")}`);
+  if (!isObject(options)) return {};
+  const other = Object.keys(options).find((name) => !(known as readonly string[]).includes(name));
+  if (other !== undefined) warnOnce(call, `ignores ${other}: it has only the options ${known.join(", ")}`);
+  return Object.fromEntries(known.map((name) => [name, options[name]])) as Partial<Options>;
+}
