@@ -1,9 +1,9 @@
 // Finds out, without a write, why the library would refuse to insert a record.
-import { checkId } from "../../shared/client/collections/arguments.ts";
-import { entriesOf, recordKey, type StoredIndex } from "../../shared/client/collections/format.ts";
-import type { Store } from "../../shared/client/collections/store.ts";
+import { checkId } from "../../shared/client/collections/model/arguments.ts";
+import { entriesOf, recordKey, type StoredIndex } from "../../shared/client/collections/model/format.ts";
+import type { Store } from "../../shared/client/collections/store/store.ts";
 import { isSameJson } from "../../shared/client/collections/values/trees.ts";
-import { PlainView } from "../../shared/client/collections/views.ts";
+import { PlainView } from "../../shared/client/collections/store/views.ts";
 import type { CommitOptions } from "../../shared/client/values/options.ts";
 import { type Fields, jsonIn } from "../../shared/json.ts";
 

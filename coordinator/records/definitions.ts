@@ -1,8 +1,8 @@
 // Finds collections, and reads their stored definitions. There is no registry: a collection is a
 // folder that has a definition.
 import type { KvClient } from "../../shared/client/client.ts";
-import type { Definition, StoredIndex } from "../../shared/client/collections/format.ts";
-import { PlainView } from "../../shared/client/collections/views.ts";
+import type { Definition, StoredIndex } from "../../shared/client/collections/model/format.ts";
+import { PlainView } from "../../shared/client/collections/store/views.ts";
 import type { CommitOptions } from "../../shared/client/values/options.ts";
 import { KEY_BYTES_MAX, USAGE_LIMIT_MAX } from "../../shared/limits.ts";
 import { compareKeys } from "../../shared/model/record.ts";

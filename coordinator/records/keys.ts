@@ -7,7 +7,7 @@ import {
   parseKey,
   rootOf,
   tenantOf,
-} from "../../shared/client/collections/format.ts";
+} from "../../shared/client/collections/model/format.ts";
 import { fieldsIn } from "../../shared/json.ts";
 
 export interface CollectionName {

@@ -4,9 +4,9 @@
 // keeps them right with a schema that accepts everything, unless a command brings the
 // application's. Only `dropIndex` changes a definition.
 import type { KvClient } from "../../shared/client/client.ts";
-import { checkName } from "../../shared/client/collections/arguments.ts";
-import { withDamageAdvice } from "../../shared/client/collections/damage-advice.ts";
-import { declarationOf } from "../../shared/client/collections/declaration.ts";
+import { checkName } from "../../shared/client/collections/model/arguments.ts";
+import { withDamageAdvice } from "../../shared/client/collections/store/damage-advice.ts";
+import { declarationOf } from "../../shared/client/collections/model/declaration.ts";
 import {
   type Definition,
   definitionKey,
@@ -17,14 +17,14 @@ import {
   rootOf,
   scopeOf,
   type StoredIndex,
-} from "../../shared/client/collections/format.ts";
-import { encode } from "../../shared/client/collections/record-codec.ts";
-import { Store } from "../../shared/client/collections/store.ts";
-import type { CollectionProblem, TenantRecords, UpkeepOptions } from "../../shared/client/collections/types.ts";
-import { dropIndex } from "../../shared/client/collections/upkeep.ts";
+} from "../../shared/client/collections/model/format.ts";
+import { encode } from "../../shared/client/collections/values/record-codec.ts";
+import { Store } from "../../shared/client/collections/store/store.ts";
+import type { CollectionProblem, TenantRecords, UpkeepOptions } from "../../shared/client/collections/model/types.ts";
+import { dropIndex } from "../../shared/client/collections/upkeep/upkeep.ts";
 import { checkLosses, checkReplacement } from "../../shared/client/collections/values/losses.ts";
-import { textOf } from "../../shared/client/collections/views.ts";
-import { firstEntries } from "../../shared/client/collections/walk.ts";
+import { textOf } from "../../shared/client/collections/store/views.ts";
+import { firstEntries } from "../../shared/client/collections/store/walk.ts";
 import type { CommitOptions } from "../../shared/client/values/options.ts";
 import type { StandardSchema } from "../../shared/client/values/schema.ts";
 import { badRequest, isDamaged, KvError } from "../../shared/errors.ts";

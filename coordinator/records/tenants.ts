@@ -1,8 +1,8 @@
 // Finds the tenants of a collection. There is no registry, so this walks the collection's keys.
-import { type EntryKey, type RecordKey, tenantOf } from "../../shared/client/collections/format.ts";
-import type { Store } from "../../shared/client/collections/store.ts";
-import type { UpkeepOptions } from "../../shared/client/collections/types.ts";
-import { walk } from "../../shared/client/collections/walk.ts";
+import { type EntryKey, type RecordKey, tenantOf } from "../../shared/client/collections/model/format.ts";
+import type { Store } from "../../shared/client/collections/store/store.ts";
+import type { UpkeepOptions } from "../../shared/client/collections/model/types.ts";
+import { walk } from "../../shared/client/collections/store/walk.ts";
 import { compareKeys } from "../../shared/model/record.ts";
 
 /** The search ends with the page that reaches one of the limits. */

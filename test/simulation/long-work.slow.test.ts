@@ -45,7 +45,7 @@ async function play(seed: number, use: (scene: Scene) => Promise<void>): Promise
     [constantId("shared/limits.ts", "PAGE_KEYS_UNDER_LOAD")]: 1,
     [constantId("shared/limits.ts", "MOVE_KEYS_MAX")]: 20,
     [constantId("shared/limits.ts", "FIRST_MOVE_KEYS_MAX")]: 20,
-    [constantId("shared/client/collections/walk.ts", "PAGE_KEYS")]: 2,
+    [constantId("shared/client/collections/store/walk.ts", "PAGE_KEYS")]: 2,
   });
   const cluster = new ScriptedCluster(seed, new Set(), {
     members: 1 + (seed % 2),

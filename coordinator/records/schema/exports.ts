@@ -1,5 +1,5 @@
 // Finds the schema of a collection among the exports of an application's module.
-import { type Declaration, DECLARATION } from "../../../shared/client/collections/declaration.ts";
+import { type Declaration, DECLARATION } from "../../../shared/client/collections/model/declaration.ts";
 import type { StandardSchema } from "../../../shared/client/values/schema.ts";
 import { asFields, type Fields, isObject } from "../../../shared/json.ts";
 import { UsageError } from "../../../shared/usage-error.ts";

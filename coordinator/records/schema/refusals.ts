@@ -1,7 +1,7 @@
 // Says why a schema has refused a record. The library's own errors omit the schema's messages,
 // which may quote a secret, but the user of a command can read the record anyway.
-import type { RecordKey } from "../../../shared/client/collections/format.ts";
-import { DATE_ADVICE, decode } from "../../../shared/client/collections/record-codec.ts";
+import type { RecordKey } from "../../../shared/client/collections/model/format.ts";
+import { DATE_ADVICE, decode } from "../../../shared/client/collections/values/record-codec.ts";
 import { isSameJson } from "../../../shared/client/collections/values/trees.ts";
 import type { StandardSchema } from "../../../shared/client/values/schema.ts";
 import { KvError } from "../../../shared/errors.ts";

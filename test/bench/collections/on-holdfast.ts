@@ -11,7 +11,7 @@ import {
   rootOf,
   scopeOf,
   type StoredIndex,
-} from "../../../shared/client/collections/format.ts";
+} from "../../../shared/client/collections/model/format.ts";
 import type { StandardSchema } from "../../../shared/client/values/schema.ts";
 import { load } from "../../clients/packages.ts";
 import { commitPairs } from "../everyday/stores.ts";

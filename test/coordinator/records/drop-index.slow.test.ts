@@ -1,7 +1,7 @@
 // `records <name> drop-index`, beside code that declares the index and code that does not.
 import { expect, test } from "vitest";
 import { createCollection } from "../../../shared/client/collections/collection.ts";
-import type { Definition } from "../../../shared/client/collections/format.ts";
+import type { Definition } from "../../../shared/client/collections/model/format.ts";
 import { FakeCluster } from "../shell/fake-cluster.ts";
 import { CTRL_D, openTerminal } from "../shell/open-terminal.ts";
 import { ANN, BOB, DECLARED, kv, run, shell, users, useUsers } from "./store.ts";

@@ -8,7 +8,7 @@ import { Shape } from "../../../coordinator/records/files/shape.ts";
 import { changeText, riskyChanges } from "../../../coordinator/records/json-types.ts";
 import { collectionKeyOf } from "../../../coordinator/records/keys.ts";
 import { recordTable } from "../../../coordinator/shell/io/records/table.ts";
-import { entriesOf, recordKey, scopeOf } from "../../../shared/client/collections/format.ts";
+import { entriesOf, recordKey, scopeOf } from "../../../shared/client/collections/model/format.ts";
 
 const textOf = (...units: string[]) => fc.string({ unit: fc.constantFrom(...units) });
 const DATE = "2030-01-02T00:00:00.000Z";

@@ -236,8 +236,8 @@ function erasing(random: Random): Scenario {
 /** Two releases use a collection while its indexes change, and SQLite judges them (I1–I12). */
 function collections(random: Random): Scenario {
   const timeoutMs = pick(random, [400, 2_000]);
-  const pageKeys = constantId("shared/client/collections/walk.ts", "PAGE_KEYS");
-  const mergedEntries = constantId("shared/client/collections/lists/merge.ts", "MERGED_ENTRIES_MAX");
+  const pageKeys = constantId("shared/client/collections/store/walk.ts", "PAGE_KEYS");
+  const mergedEntries = constantId("shared/client/collections/queries/merge.ts", "MERGED_ENTRIES_MAX");
   const cluster: Scenario = {
     ...only(random, 1, { does: "collections", clients: 1, rounds: 1, pauseMsMax: 0, timeoutMs }),
     nodes: pick(random, [1, 3, 3, 4]),

@@ -11,7 +11,7 @@ import { loseAnswers, outcomeOf, withClient } from "./client-library.ts";
 import type { Script, ScriptedCluster, Scripts } from "./script.ts";
 
 const ANN = { owner: "ann" };
-const SMALL_PAGES = { [constantId("shared/client/collections/walk.ts", "PAGE_KEYS")]: 1 };
+const SMALL_PAGES = { [constantId("shared/client/collections/store/walk.ts", "PAGE_KEYS")]: 1 };
 
 function issue(id: string, fields: Fields = {}): Fields {
   return { id, title: id, open: true, ...ANN, ...fields };
@@ -376,7 +376,7 @@ export const COLLECTION_SCRIPTS: Scripts = {
   },
 
   "I9-skip": {
-    thresholds: { [constantId("shared/client/collections/lists/merge.ts", "MERGED_ENTRIES_MAX")]: 2 },
+    thresholds: { [constantId("shared/client/collections/queries/merge.ts", "MERGED_ENTRIES_MAX")]: 2 },
     run: firstPage({ offset: 3 }),
     withRule: ["d"],
     withoutRule: ["c", "d"],

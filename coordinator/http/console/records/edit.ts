@@ -5,7 +5,7 @@
 
 import type { KvClient } from "../../../../shared/client/client.ts";
 import { isSameJson, ownField } from "../../../../shared/client/collections/values/trees.ts";
-import { textOf } from "../../../../shared/client/collections/views.ts";
+import { textOf } from "../../../../shared/client/collections/store/views.ts";
 import type { CommitOptions } from "../../../../shared/client/values/options.ts";
 import { badRequest, KvError } from "../../../../shared/errors.ts";
 import { type Fields, fieldsIn } from "../../../../shared/json.ts";

@@ -5,7 +5,7 @@
 
 import type { FastifyRequest } from "fastify";
 import type { KvClient } from "../../../../shared/client/client.ts";
-import { Turns } from "../../../../shared/client/collections/turns.ts";
+import { Turns } from "../../../../shared/client/collections/store/turns.ts";
 import type { CommitOptions } from "../../../../shared/client/values/options.ts";
 import { KvError } from "../../../../shared/errors.ts";
 import { KEY_BYTES_MAX } from "../../../../shared/limits.ts";

@@ -2,7 +2,7 @@
 // so the answer stays small whatever the records hold.
 
 import type { KvClient } from "../../../../shared/client/client.ts";
-import { groupsOf, recordKey, recordPrefix, scopeOf } from "../../../../shared/client/collections/format.ts";
+import { groupsOf, recordKey, recordPrefix, scopeOf } from "../../../../shared/client/collections/model/format.ts";
 import { ownField } from "../../../../shared/client/collections/values/trees.ts";
 import type { CommitOptions } from "../../../../shared/client/values/options.ts";
 import { badRequest, KvError } from "../../../../shared/errors.ts";

@@ -1,6 +1,6 @@
 // Reads and checks the whole file of an import. It is kept in memory, so a pipe is checked like a
 // file, and what is stored is what was checked.
-import { newId } from "../../../../shared/client/collections/ids.ts";
+import { newId } from "../../../../shared/client/collections/model/ids.ts";
 import { recordJson } from "../../../../shared/client/collections/values/record-json.ts";
 import { badRequest, KvError } from "../../../../shared/errors.ts";
 import type { Fields } from "../../../../shared/json.ts";

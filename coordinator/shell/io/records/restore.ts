@@ -1,6 +1,6 @@
 // The action restore: one record from a backup. It is an ordinary write through today's definition,
 // so it gets the entries of today's indexes, and a unique value that is taken refuses it.
-import { recordKey, rootOf, scopeOf } from "../../../../shared/client/collections/format.ts";
+import { recordKey, rootOf, scopeOf } from "../../../../shared/client/collections/model/format.ts";
 import { isSameJson } from "../../../../shared/client/collections/values/trees.ts";
 import { isDamaged, KvError } from "../../../../shared/errors.ts";
 import { fieldsIn } from "../../../../shared/json.ts";

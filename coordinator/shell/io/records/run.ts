@@ -1,7 +1,7 @@
 // Runs the command `records`: lists the collections, or opens one and runs an action on it.
 import type { KvClient } from "../../../../shared/client/client.ts";
-import { rootOf, type StoredIndex } from "../../../../shared/client/collections/format.ts";
-import { firstEntries } from "../../../../shared/client/collections/walk.ts";
+import { rootOf, type StoredIndex } from "../../../../shared/client/collections/model/format.ts";
+import { firstEntries } from "../../../../shared/client/collections/store/walk.ts";
 import type { CommitOptions } from "../../../../shared/client/values/options.ts";
 import type { StandardSchema } from "../../../../shared/client/values/schema.ts";
 import { KvError } from "../../../../shared/errors.ts";

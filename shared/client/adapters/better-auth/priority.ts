@@ -13,7 +13,7 @@ import { AUTH_RESERVATION_MS, AUTH_WAIT_MS_MAX } from "../../../limits.ts";
 import { monotonicMs } from "../../../process/clock.ts";
 import { attempt } from "../../values/attempt.ts";
 import type { KvClient } from "../../client.ts";
-import { rootOf } from "../../collections/format.ts";
+import { rootOf } from "../../collections/model/format.ts";
 import { type Deadline, hasExpired, pause } from "../../waits/deadline.ts";
 import type { Entry } from "../../values/entry.ts";
 import { fencingTokenOf } from "../../locks/lock.ts";

@@ -10,13 +10,13 @@ import type { Entry } from "../../values/entry.ts";
 import type { CommitOptions } from "../../values/options.ts";
 import { isRetryable } from "../../requests/retries/retry-transient.ts";
 import { untracked } from "../../warnings/forgotten-tx.ts";
-import { limitsOf } from "../arguments.ts";
-import { checkIndexedFields } from "../audit.ts";
-import type { Seen } from "../definition.ts";
-import { definitionKey, entriesOf, parseKey, type StoredIndex } from "../format.ts";
-import type { Store } from "../store.ts";
-import { textOf } from "../views.ts";
-import { CONCURRENT_VISITS } from "../walk.ts";
+import { limitsOf } from "../model/arguments.ts";
+import { checkIndexedFields } from "./audit.ts";
+import type { Seen } from "../store/definition.ts";
+import { definitionKey, entriesOf, parseKey, type StoredIndex } from "../model/format.ts";
+import type { Store } from "../store/store.ts";
+import { textOf } from "../store/views.ts";
+import { CONCURRENT_VISITS } from "../store/walk.ts";
 import { unordered } from "../../requests/queues/unordered.ts";
 
 export interface Build {

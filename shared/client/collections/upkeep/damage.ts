@@ -5,12 +5,12 @@
 import { isDamaged } from "../../../errors.ts";
 import { COLLECTION_PROBLEMS_MAX } from "../../../limits.ts";
 import type { CommitOptions } from "../../values/options.ts";
-import { limitsOf } from "../arguments.ts";
-import { parseKey } from "../format.ts";
-import type { Store } from "../store.ts";
-import type { CollectionProblem } from "../types.ts";
-import { PlainView, type View } from "../views.ts";
-import { locate, patiently } from "../walk.ts";
+import { limitsOf } from "../model/arguments.ts";
+import { parseKey } from "../model/format.ts";
+import type { Store } from "../store/store.ts";
+import type { CollectionProblem } from "../model/types.ts";
+import { PlainView, type View } from "../store/views.ts";
+import { locate, patiently } from "../store/walk.ts";
 
 export class Damage {
   readonly #store: Store;

@@ -6,10 +6,10 @@ import { quotedKey } from "../../../text.ts";
 import { type StandardSchema, validated } from "../../values/schema.ts";
 import { warnOfCollection } from "../../warnings/warnings.ts";
 import { SIGNED_YEAR, WITH_OFFSET } from "./dates.ts";
-import type { Declaration } from "../declaration.ts";
-import type { RecordKey } from "../format.ts";
+import type { Declaration } from "../model/declaration.ts";
+import type { RecordKey } from "../model/format.ts";
 import { declares, outputWith } from "./probes.ts";
-import { type Encoded, invalid } from "../record-codec.ts";
+import { type Encoded, invalid } from "./record-codec.ts";
 import { hasToJson, isSameJson, ownField, somePair } from "./trees.ts";
 import { storedFields } from "./record-json.ts";
 

@@ -8,13 +8,13 @@ import { isObject } from "../../../json.ts";
 import { ATOMIC_BATCH_KEYS } from "../../../limits.ts";
 import { clearTimeout, nextIteration, setTimeout } from "../../../process/timers.ts";
 import { onAbort } from "../../waits/abort.ts";
-import { limitsOf } from "../arguments.ts";
-import { entriesOf, type StoredIndex } from "../format.ts";
-import { withDetails } from "../record-codec.ts";
-import type { Store } from "../store.ts";
-import type { UpkeepOptions } from "../types.ts";
-import type { TransactionView } from "../views.ts";
-import { type Insertion, insertRecord } from "../write.ts";
+import { limitsOf } from "../model/arguments.ts";
+import { entriesOf, type StoredIndex } from "../model/format.ts";
+import { withDetails } from "../values/record-codec.ts";
+import type { Store } from "../store/store.ts";
+import type { UpkeepOptions } from "../model/types.ts";
+import type { TransactionView } from "../store/views.ts";
+import { type Insertion, insertRecord } from "./write.ts";
 import { storedFields } from "../values/record-json.ts";
 
 // With the definition's key and the bytes of all keys, a batch still takes the fast path of `open`.

@@ -4,15 +4,15 @@ import { badRequest } from "../../../errors.ts";
 import { type Fields, fieldsIn, jsonTextOf } from "../../../json.ts";
 import { RECORD_ENTRIES_MAX } from "../../../limits.ts";
 import type { StandardSchema } from "../../values/schema.ts";
-import { declaredIndex, whereOf } from "../arguments.ts";
-import { encodeValue, type IndexedField, type RecordKey, valueOf } from "../format.ts";
-import type { Queries, Query } from "../queries.ts";
-import { type Encoded, withDetails } from "../record-codec.ts";
-import type { Store } from "../store.ts";
-import type { RecordOptions } from "../types.ts";
+import { declaredIndex, whereOf } from "../model/arguments.ts";
+import { encodeValue, type IndexedField, type RecordKey, valueOf } from "../model/format.ts";
+import type { Queries, Query } from "../queries/queries.ts";
+import { type Encoded, withDetails } from "../values/record-codec.ts";
+import type { Store } from "../store/store.ts";
+import type { RecordOptions } from "../model/types.ts";
 import { converts } from "../values/spellings.ts";
-import type { Value } from "../views.ts";
-import { changeRecord, type Insertion } from "../write.ts";
+import type { Value } from "../store/views.ts";
+import { changeRecord, type Insertion } from "./write.ts";
 
 export type Patch = (at: RecordKey, before: Value) => Encoded & Value;
 

@@ -93,7 +93,7 @@ function offerOptions(): void {
   const adapters = readdirSync(path.join(BUILD, "shared/client/adapters")).filter((name) => name.endsWith(".ts"));
   const sources = [
     "shared/client/values/options.ts",
-    "shared/client/collections/types.ts",
+    "shared/client/collections/model/types.ts",
     "shared/client/embedded/options.ts",
     "coordinator/testing/test-cluster.ts",
     "coordinator/testing/cluster.ts",

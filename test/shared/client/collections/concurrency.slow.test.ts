@@ -2,7 +2,7 @@
 import { getEventListeners, once } from "node:events";
 import { describe, expect, test, vi } from "vitest";
 import { open } from "../../../../coordinator/embedded/embedded.ts";
-import { Turns } from "../../../../shared/client/collections/turns.ts";
+import { Turns } from "../../../../shared/client/collections/store/turns.ts";
 import { collected } from "../../../support/collect-garbage.ts";
 import { LONG } from "../../../support/long.ts";
 import { PATIENT } from "../../../support/patient.ts";

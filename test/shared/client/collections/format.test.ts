@@ -9,8 +9,8 @@ import {
   rootOf,
   scopeOf,
   tenantOf,
-} from "../../../../shared/client/collections/format.ts";
-import { newId } from "../../../../shared/client/collections/ids.ts";
+} from "../../../../shared/client/collections/model/format.ts";
+import { newId } from "../../../../shared/client/collections/model/ids.ts";
 import { timeSource } from "../../../../shared/process/time-source.ts";
 import { LONG } from "../../../support/long.ts";
 import { declared, EMAIL, idsOf, kv, prepared, stored, useStore } from "./users.ts";

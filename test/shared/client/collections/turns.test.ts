@@ -1,7 +1,7 @@
 // Writes that wait for their turn through a stall or an outage, on virtual time.
 import { performance } from "node:perf_hooks";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { Turns } from "../../../../shared/client/collections/turns.ts";
+import { Turns } from "../../../../shared/client/collections/store/turns.ts";
 import { type ErrorCode, KvError } from "../../../../shared/errors.ts";
 import { sleep } from "../../../../shared/process/timers.ts";
 import { followFakeTime } from "../../../support/fake-time.ts";

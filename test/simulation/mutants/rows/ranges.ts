@@ -28,9 +28,9 @@ export const RANGES: Table = {
   ],
   "coordinator/core/sequencer/at-once.ts": [["R7-at-once", "holdAtOnce({ epoch, journals }, ranges)", "true"]],
   "coordinator/core/transactions/add-groups.ts": [["R8-group", "operation.ranges.length > 0", "false"]],
-  "shared/client/collections/bounds/group-kind.ts": [
+  "shared/client/collections/queries/bounds/group-kind.ts": [
     ["R8-empty", "group.view.probes", "group.view.probes.slice(0, 1)"],
   ],
-  "shared/client/collections/queries.ts": [["R8-spelling", "view.probes", "view.probes.slice(0, 1)"]],
+  "shared/client/collections/queries/queries.ts": [["R8-spelling", "view.probes", "view.probes.slice(0, 1)"]],
   "shared/client/streams/writers.ts": [["R8-batch", "checks.some(isRange)", "false"]],
 };

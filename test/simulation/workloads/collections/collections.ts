@@ -4,7 +4,7 @@
 // The whole life of the application is one round of one client of applications.ts. It lasts until
 // enough was compared, so a run whose calls all fail does not end, which is a violation.
 import type { KvClient } from "../../../../shared/client/client.ts";
-import type { CollectionProblem } from "../../../../shared/client/collections/types.ts";
+import type { CollectionProblem } from "../../../../shared/client/collections/model/types.ts";
 import { KvError } from "../../../../shared/errors.ts";
 import { Process } from "../../world/process.ts";
 import { between, chance, pick, type Random } from "../../world/random.ts";

@@ -1,6 +1,6 @@
 // Executes programs and queries on the real client library.
 import { anyOf, type KvClient } from "../../../../shared/client/client.ts";
-import type { RecordOptions } from "../../../../shared/client/collections/types.ts";
+import type { RecordOptions } from "../../../../shared/client/collections/model/types.ts";
 import { CLIENT_INTERNALS } from "../../../../shared/client/requests/client-internals.ts";
 import { isRetryable, retryTransient } from "../../../../shared/client/requests/retries/retry-transient.ts";
 import { KvError } from "../../../../shared/errors.ts";

@@ -1,7 +1,7 @@
 // The users of one tenant, in rounds. Programs compete while others page, then further queries run,
 // and at last the stored records are read. judge.ts compares all that with SQLite. This file judges
 // the refusals that SQLite does not know, such as NOT_READY.
-import { recordKey, rootOf, scopeOf } from "../../../../shared/client/collections/format.ts";
+import { recordKey, rootOf, scopeOf } from "../../../../shared/client/collections/model/format.ts";
 import { type ErrorCode, KvError } from "../../../../shared/errors.ts";
 import { fieldsIn } from "../../../../shared/json.ts";
 import { between, chance, pick, type Random } from "../../world/random.ts";

@@ -7,8 +7,8 @@ import { AsyncResource } from "node:async_hooks";
 import { allSettled } from "../../../all-settled.ts";
 import { KvError } from "../../../errors.ts";
 import type { ClientInternals } from "../../requests/client-internals.ts";
-import type { RecordWriteOptions } from "../types.ts";
-import type { TransactionView, Work } from "../views.ts";
+import type { RecordWriteOptions } from "../model/types.ts";
+import type { TransactionView, Work } from "./views.ts";
 
 const SHARING_WRITES_MAX = 64;
 

@@ -1,20 +1,20 @@
 // The two ways in which a collection sees its keys: by plain reads, or within a transaction.
-import { allSettled } from "../../all-settled.ts";
-import { badRequest, KvError } from "../../errors.ts";
-import { isObject } from "../../json.ts";
+import { allSettled } from "../../../all-settled.ts";
+import { badRequest, KvError } from "../../../errors.ts";
+import { isObject } from "../../../json.ts";
 import {
   ATOMIC_BATCH_BYTES,
   ATOMIC_BATCH_KEYS,
   ATOMIC_KEYS_MAX,
   KEY_BYTES_MAX,
   RECORD_ENTRIES_MAX,
-} from "../../limits.ts";
-import { Atomic } from "../transactions/atomic.ts";
-import { mismatchOf } from "../requests/client-internals.ts";
-import { Entry } from "../values/entry.ts";
-import type { CommitOptions, OperationOptions } from "../values/options.ts";
-import { Transaction } from "../transactions/transaction.ts";
-import { untracked } from "../warnings/forgotten-tx.ts";
+} from "../../../limits.ts";
+import { Atomic } from "../../transactions/atomic.ts";
+import { mismatchOf } from "../../requests/client-internals.ts";
+import { Entry } from "../../values/entry.ts";
+import type { CommitOptions, OperationOptions } from "../../values/options.ts";
+import { Transaction } from "../../transactions/transaction.ts";
+import { untracked } from "../../warnings/forgotten-tx.ts";
 import type { Client } from "./client.ts";
 
 export interface Expiry {

@@ -4,9 +4,9 @@
 // further that could still have one of them. So a page of 200 groups does not cost 200 pages.
 import { SCAN_LIMIT_MAX } from "../../../limits.ts";
 import { compareKeys, endOfPrefix } from "../../../model/record.ts";
-import type { Store } from "../store.ts";
-import type { ListOptions } from "../types.ts";
-import { type Scanner, textOf } from "../views.ts";
+import type { Store } from "../store/store.ts";
+import type { ListOptions } from "../model/types.ts";
+import { type Scanner, textOf } from "../store/views.ts";
 import type { Range } from "./ranges.ts";
 
 /** The entries that all groups together read ahead, and the most that one `take` returns. */

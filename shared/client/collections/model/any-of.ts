@@ -4,7 +4,7 @@ import { types } from "node:util";
 import { badRequest } from "../../../errors.ts";
 import { isObject } from "../../../json.ts";
 import { kindOf } from "../../values/options.ts";
-import type { AnyOf } from "../types.ts";
+import type { AnyOf } from "./types.ts";
 
 /**
  * Selects several groups of a sorted index, like SQL's `IN`. They are listed in one order.

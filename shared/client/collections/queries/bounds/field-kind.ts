@@ -1,10 +1,10 @@
 // Asks the schema of a sorted field for its type and case, without a read. A transform declares
 // neither, so they are taken from the field's output for sample values.
-import type { StandardSchema } from "../../values/schema.ts";
-import type { IndexedField } from "../format.ts";
-import { conversionsOf } from "../values/conversions.ts";
-import { DATED_TEXT, STORED_DATE } from "../values/dates.ts";
-import { fieldSchemasOf } from "../values/field-schemas.ts";
+import type { StandardSchema } from "../../../values/schema.ts";
+import type { IndexedField } from "../../model/format.ts";
+import { conversionsOf } from "../../values/conversions.ts";
+import { DATED_TEXT, STORED_DATE } from "../../values/dates.ts";
+import { fieldSchemasOf } from "../../values/field-schemas.ts";
 import { hasCase, type Kind } from "./kind.ts";
 
 /** A bound need not be a valid value, but most fields take one of these. */

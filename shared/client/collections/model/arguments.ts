@@ -1,13 +1,13 @@
 // Validates the arguments of a collection's methods. Each function throws a KvError BAD_REQUEST.
-import { badRequest, KvError } from "../../errors.ts";
-import { type Fields, isObject } from "../../json.ts";
-import { COLLECTION_NAME_BYTES_MAX, LIST_GROUPS_MAX, LIST_LIMIT_MAX } from "../../limits.ts";
-import { quotedKey } from "../../text.ts";
-import { encodeText } from "../values/key-parts.ts";
-import { checkOptions, checkText, type CommitOptions, kindOf, NO_OPTIONS } from "../values/options.ts";
-import { warnOfCollection } from "../warnings/warnings.ts";
+import { badRequest, KvError } from "../../../errors.ts";
+import { type Fields, isObject } from "../../../json.ts";
+import { COLLECTION_NAME_BYTES_MAX, LIST_GROUPS_MAX, LIST_LIMIT_MAX } from "../../../limits.ts";
+import { quotedKey } from "../../../text.ts";
+import { encodeText } from "../../values/key-parts.ts";
+import { checkOptions, checkText, type CommitOptions, kindOf, NO_OPTIONS } from "../../values/options.ts";
+import { warnOfCollection } from "../../warnings/warnings.ts";
 import type { DeclaredIndex } from "./format.ts";
-import { isAnyOf } from "./lists/any-of.ts";
+import { isAnyOf } from "./any-of.ts";
 import type { AnyOf, ListOptions, RecordWriteOptions, UpkeepOptions } from "./types.ts";
 
 const LIMITS = ["timeoutMs", "signal"];

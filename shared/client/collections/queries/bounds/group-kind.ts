@@ -2,18 +2,18 @@
 //
 // If the first and the last value of a group have one type, so have all between them. The result is
 // never cached, because another group, or this one later, may hold other types.
-import { fieldsIn } from "../../../json.ts";
-import type { Entry } from "../../values/entry.ts";
-import type { RangeOptions } from "../types.ts";
-import { limitsOf } from "../arguments.ts";
-import { encodeValue, recordKey, type StoredIndex } from "../format.ts";
-import { prefixOf } from "../lists/ranges.ts";
-import type { Store } from "../store.ts";
-import { DATED_TEXT, SIGNED_YEAR, STORED_DATE } from "../values/dates.ts";
-import { warnOfDateOrder } from "../values/losses.ts";
-import { converts } from "../values/spellings.ts";
-import { type QueryView, textOf } from "../views.ts";
-import { firstEntries } from "../walk.ts";
+import { fieldsIn } from "../../../../json.ts";
+import type { Entry } from "../../../values/entry.ts";
+import type { RangeOptions } from "../../model/types.ts";
+import { limitsOf } from "../../model/arguments.ts";
+import { encodeValue, recordKey, type StoredIndex } from "../../model/format.ts";
+import { prefixOf } from "../ranges.ts";
+import type { Store } from "../../store/store.ts";
+import { DATED_TEXT, SIGNED_YEAR, STORED_DATE } from "../../values/dates.ts";
+import { warnOfDateOrder } from "../../values/losses.ts";
+import { converts } from "../../values/spellings.ts";
+import { type QueryView, textOf } from "../../store/views.ts";
+import { firstEntries } from "../../store/walk.ts";
 import { hasCase, type Kind } from "./kind.ts";
 
 /** The groups of one query count as one. */

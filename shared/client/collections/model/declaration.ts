@@ -1,10 +1,10 @@
 // Validates the arguments of `kv.collection`, and brings its indexes into their stored form.
-import { badRequest, type KvError } from "../../errors.ts";
-import { type Fields, isObject } from "../../json.ts";
-import { COLLECTION_INDEXES_MAX, INDEX_FIELDS_MAX, INDEX_NAME_CHARS_MAX } from "../../limits.ts";
-import { quotedKey } from "../../text.ts";
-import { encodeText } from "../values/key-parts.ts";
-import { checkSchema, type StandardSchema } from "../values/schema.ts";
+import { badRequest, type KvError } from "../../../errors.ts";
+import { type Fields, isObject } from "../../../json.ts";
+import { COLLECTION_INDEXES_MAX, INDEX_FIELDS_MAX, INDEX_NAME_CHARS_MAX } from "../../../limits.ts";
+import { quotedKey } from "../../../text.ts";
+import { encodeText } from "../../values/key-parts.ts";
+import { checkSchema, type StandardSchema } from "../../values/schema.ts";
 import { checkName, fieldsOf, scalarOf } from "./arguments.ts";
 import type { DeclaredIndex, IndexedField } from "./format.ts";
 

@@ -1,20 +1,20 @@
 // Visits the keys of a collection, a page at a time, so that upkeep needs bounded memory. Each step
 // is idempotent, and is repeated after a conflict or a failover.
-import { isDamaged, KvError } from "../../errors.ts";
-import { backoffMs } from "../waits/deadline.ts";
-import type { Entry } from "../values/entry.ts";
-import type { CommitOptions, ScanOptions } from "../values/options.ts";
-import { CONCURRENT, retryConflicts } from "../requests/retries/retry-conflicts.ts";
-import { isRetryable, retryTransient } from "../requests/retries/retry-transient.ts";
-import type { ScanPage } from "../requests/results.ts";
-import { RUNS_MAX } from "../transactions/transaction.ts";
-import { untracked } from "../warnings/forgotten-tx.ts";
-import { limitsOf } from "./arguments.ts";
+import { isDamaged, KvError } from "../../../errors.ts";
+import { backoffMs } from "../../waits/deadline.ts";
+import type { Entry } from "../../values/entry.ts";
+import type { CommitOptions, ScanOptions } from "../../values/options.ts";
+import { CONCURRENT, retryConflicts } from "../../requests/retries/retry-conflicts.ts";
+import { isRetryable, retryTransient } from "../../requests/retries/retry-transient.ts";
+import type { ScanPage } from "../../requests/results.ts";
+import { RUNS_MAX } from "../../transactions/transaction.ts";
+import { untracked } from "../../warnings/forgotten-tx.ts";
+import { limitsOf } from "../model/arguments.ts";
 import type { Client } from "./client.ts";
-import { DEFINITION_COPIES, type EntryKey, parseKey, type RecordKey, tenantOf } from "./format.ts";
-import { withDetails } from "./record-codec.ts";
+import { DEFINITION_COPIES, type EntryKey, parseKey, type RecordKey, tenantOf } from "../model/format.ts";
+import { withDetails } from "../values/record-codec.ts";
 import type { Store } from "./store.ts";
-import type { UpkeepOptions } from "./types.ts";
+import type { UpkeepOptions } from "../model/types.ts";
 
 const PAGE_KEYS = 1_000;
 /** Leaves half of the definition's copies to the application's writes. */

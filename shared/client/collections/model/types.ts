@@ -3,10 +3,10 @@
 // `Input` is what the schema accepts, and `Output` what it returns: a record. `Indexes` and
 // `Unique` are the literal types of those two options. Where `Output` is a union, `extends unknown`
 // takes each member by itself. The package exports every type of this file, so none can be renamed.
-import type { KvError } from "../../errors.ts";
-import type { CommitOptions } from "../values/options.ts";
-import type { StandardSchema } from "../values/schema.ts";
-import type { Transaction } from "../transactions/transaction.ts";
+import type { KvError } from "../../../errors.ts";
+import type { CommitOptions } from "../../values/options.ts";
+import type { StandardSchema } from "../../values/schema.ts";
+import type { Transaction } from "../../transactions/transaction.ts";
 
 export interface CollectionOptions<Input, Output, Indexes, Unique> {
   /** Validates each write and read. It needs `id: string`, and gets parsed JSON: a Date is text. */

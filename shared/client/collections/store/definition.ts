@@ -3,12 +3,12 @@
 // Every write reads one copy in its transaction, and a change replaces all copies in one commit.
 // After that commit, no write that has seen the old definition can commit. So, unlike in F1 (Rae et
 // al. 2013), an online change needs neither leases nor a delete-only state.
-import { KvError } from "../../errors.ts";
-import { fieldsIn } from "../../json.ts";
-import { quotedKey } from "../../text.ts";
-import type { CommitOptions } from "../values/options.ts";
+import { KvError } from "../../../errors.ts";
+import { fieldsIn } from "../../../json.ts";
+import { quotedKey } from "../../../text.ts";
+import type { CommitOptions } from "../../values/options.ts";
 import type { Client } from "./client.ts";
-import type { Declaration } from "./declaration.ts";
+import type { Declaration } from "../model/declaration.ts";
 import {
   type DeclaredIndex,
   type Definition,
@@ -18,7 +18,7 @@ import {
   progressKey,
   rootOf,
   type StoredIndex,
-} from "./format.ts";
+} from "../model/format.ts";
 import { PlainView, type TransactionView, type Value, type View } from "./views.ts";
 
 const EMPTY: Definition = { format: FORMAT, minVersion: 0, maxVersion: 0, lastNumber: 0, indexes: [] };

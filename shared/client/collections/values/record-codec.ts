@@ -2,13 +2,13 @@
 //
 // The schema only ever gets parsed JSON, in writes as in reads. A write stores the schema's output,
 // and is refused unless that reads back unchanged.
-import { badRequest, KvError } from "../../errors.ts";
-import { type Fields, fieldsIn, isObject, jsonIn } from "../../json.ts";
-import { quotedKey } from "../../text.ts";
-import { notJson, type StandardSchema, validated } from "../values/schema.ts";
-import type { RecordKey } from "./format.ts";
-import { depthOf, isSameJson, unshare } from "./values/trees.ts";
-import { recordJson, storedFields } from "./values/record-json.ts";
+import { badRequest, KvError } from "../../../errors.ts";
+import { type Fields, fieldsIn, isObject, jsonIn } from "../../../json.ts";
+import { quotedKey } from "../../../text.ts";
+import { notJson, type StandardSchema, validated } from "../../values/schema.ts";
+import type { RecordKey } from "../model/format.ts";
+import { depthOf, isSameJson, unshare } from "./trees.ts";
+import { recordJson, storedFields } from "./record-json.ts";
 
 export const DATE_ADVICE =
   "JSON stores a Date as text, so the schema has to accept text there, as z.coerce.date() does";

@@ -2,9 +2,9 @@
 // same in every group of its record, so one range and one cursor serve any number of groups (I9).
 import { badRequest, KvError } from "../../../errors.ts";
 import { compareKeys, endOfPrefix, nextKey } from "../../../model/record.ts";
-import { scalarOf } from "../arguments.ts";
-import { encodeValue, isCut, SORTED_TEXT_BYTES, type StoredIndex } from "../format.ts";
-import type { ListOptions, RangeOptions } from "../types.ts";
+import { scalarOf } from "../model/arguments.ts";
+import { encodeValue, isCut, SORTED_TEXT_BYTES, type StoredIndex } from "../model/format.ts";
+import type { ListOptions, RangeOptions } from "../model/types.ts";
 
 /** The same part of some groups. The bounds are sort keys, which follow each prefix. */
 export interface Range {

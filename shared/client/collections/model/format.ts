@@ -9,9 +9,9 @@
 // A record's entries depend only on its stored JSON and the stored definition, never on a schema.
 // So a process also maintains the indexes that its own code does not declare.
 import { createHash } from "node:crypto";
-import type { Fields } from "../../json.ts";
-import { RECORD_ENTRIES_MAX } from "../../limits.ts";
-import { decodeText, encodeNumber, encodeText } from "../values/key-parts.ts";
+import type { Fields } from "../../../json.ts";
+import { RECORD_ENTRIES_MAX } from "../../../limits.ts";
+import { decodeText, encodeNumber, encodeText } from "../../values/key-parts.ts";
 
 export const FORMAT = 1;
 /** A commit locks the keys that it checks. With one copy, all writes would wait for each other. */

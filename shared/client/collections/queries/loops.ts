@@ -3,9 +3,9 @@
 //
 // Writes report their moves before they commit. A move that then fails does no harm, because the
 // record stays behind the loop. A loop that only reads remembers no record.
-import { compareKeys } from "../../model/record.ts";
-import type { ClientInternals } from "../requests/client-internals.ts";
-import { isWithin, prefixOf, type Range } from "./lists/ranges.ts";
+import { compareKeys } from "../../../model/record.ts";
+import type { ClientInternals } from "../../requests/client-internals.ts";
+import { isWithin, prefixOf, type Range } from "./ranges.ts";
 
 /** A record can move in two steps, such as out of its group and back. So many may be under way. */
 const DETOURS_MAX = 1_000;

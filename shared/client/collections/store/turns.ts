@@ -2,11 +2,11 @@
 //
 // Unlike a `Pacer`, it never exceeds its limit. After a stall, thousands of transactions would
 // otherwise begin together, conflict and overtake each other. In an outage, it refuses them.
-import { KvError } from "../../errors.ts";
-import { monotonicMs } from "../../process/clock.ts";
-import { SetQueue } from "../../set-queue.ts";
-import { type Deadline, waitFor } from "../waits/deadline.ts";
-import { isTransient } from "../requests/retries/retry-transient.ts";
+import { KvError } from "../../../errors.ts";
+import { monotonicMs } from "../../../process/clock.ts";
+import { SetQueue } from "../../../set-queue.ts";
+import { type Deadline, waitFor } from "../../waits/deadline.ts";
+import { isTransient } from "../../requests/retries/retry-transient.ts";
 
 export interface Patience extends Deadline {
   /** For how long of its wait the writes before it may all fail. */

@@ -3,25 +3,25 @@
 // A concurrent write can mislead the reads, so they are validated for each finding. A key without
 // one needs no commit, and locks nothing: later writes keep it right.
 import { isDeepStrictEqual } from "node:util";
-import { KvError } from "../../errors.ts";
-import { fieldsIn } from "../../json.ts";
-import { COLLECTION_PROBLEMS_MAX } from "../../limits.ts";
-import { quotedKey } from "../../text.ts";
-import type { Entry } from "../values/entry.ts";
-import type { CommitOptions } from "../values/options.ts";
-import { Transaction } from "../transactions/transaction.ts";
-import { limitsOf } from "./arguments.ts";
-import { Damage } from "./upkeep/damage.ts";
-import { Tally } from "./upkeep/tally.ts";
-import type { Seen } from "./definition.ts";
+import { KvError } from "../../../errors.ts";
+import { fieldsIn } from "../../../json.ts";
+import { COLLECTION_PROBLEMS_MAX } from "../../../limits.ts";
+import { quotedKey } from "../../../text.ts";
+import type { Entry } from "../../values/entry.ts";
+import type { CommitOptions } from "../../values/options.ts";
+import { Transaction } from "../../transactions/transaction.ts";
+import { limitsOf } from "../model/arguments.ts";
+import { Damage } from "./damage.ts";
+import { Tally } from "./tally.ts";
+import type { Seen } from "../store/definition.ts";
 import { EmptyFields } from "./drift.ts";
-import { entriesOf, type EntryKey, type RecordKey, recordKey, type StoredIndex } from "./format.ts";
-import { decode, invalid } from "./record-codec.ts";
-import type { Store, StoredRecord } from "./store.ts";
-import type { CollectionProblem, UpkeepOptions } from "./types.ts";
-import { isSameExpiry, PlainView, TransactionView, type Value, type View } from "./views.ts";
-import { locate, optimistically, patiently, walk } from "./walk.ts";
-import { recordJson } from "./values/record-json.ts";
+import { entriesOf, type EntryKey, type RecordKey, recordKey, type StoredIndex } from "../model/format.ts";
+import { decode, invalid } from "../values/record-codec.ts";
+import type { Store, StoredRecord } from "../store/store.ts";
+import type { CollectionProblem, UpkeepOptions } from "../model/types.ts";
+import { isSameExpiry, PlainView, TransactionView, type Value, type View } from "../store/views.ts";
+import { locate, optimistically, patiently, walk } from "../store/walk.ts";
+import { recordJson } from "../values/record-json.ts";
 
 interface Finding {
   readonly problem: CollectionProblem;

@@ -1,7 +1,7 @@
 // The default id of a record: a UUID of version 7 (RFC 9562), which begins with the time. Ids break
 // ties in every index, so those of one process ascend, also within a millisecond.
 import { randomUUID } from "node:crypto";
-import { wallClockMs } from "../../process/clock.ts";
+import { wallClockMs } from "../../../process/clock.ts";
 
 /** The 12 bits after the version are a counter. */
 const TICKS_PER_MS = 4096n;

@@ -1,22 +1,22 @@
 // The calls that pass over a whole collection while it is in use. `prepare` only adds indexes, and
 // `prune` only removes them. So until a `prune`, old and new code both find theirs complete.
-import { KvError } from "../../errors.ts";
-import { fieldsIn } from "../../json.ts";
-import { COLLECTION_INDEXES_MAX } from "../../limits.ts";
-import { partlyDeleted } from "../../protocol/delete-pages.ts";
-import { attempt } from "../values/attempt.ts";
-import { limitsOf } from "./arguments.ts";
+import { KvError } from "../../../errors.ts";
+import { fieldsIn } from "../../../json.ts";
+import { COLLECTION_INDEXES_MAX } from "../../../limits.ts";
+import { partlyDeleted } from "../../../protocol/delete-pages.ts";
+import { attempt } from "../../values/attempt.ts";
+import { limitsOf } from "../model/arguments.ts";
 import { indexRecord } from "./audit.ts";
-import { indexPage } from "./upkeep/build-batches.ts";
-import type { Seen } from "./definition.ts";
+import { indexPage } from "./build-batches.ts";
+import type { Seen } from "../store/definition.ts";
 import { warnOfDrops, warnOfNewSchema } from "./drift.ts";
-import { type Definition, definitionKey, progressKey, type RecordKey, recordPrefix } from "./format.ts";
-import { decode, encode, withDetails } from "./record-codec.ts";
-import type { Store } from "./store.ts";
-import type { UpkeepOptions } from "./types.ts";
-import { PlainView } from "./views.ts";
-import { optimistically, patiently, type Position, walk } from "./walk.ts";
-import { writeRecord } from "./write.ts";
+import { type Definition, definitionKey, progressKey, type RecordKey, recordPrefix } from "../model/format.ts";
+import { decode, encode, withDetails } from "../values/record-codec.ts";
+import type { Store } from "../store/store.ts";
+import type { UpkeepOptions } from "../model/types.ts";
+import { PlainView } from "../store/views.ts";
+import { optimistically, patiently, type Position, walk } from "../store/walk.ts";
+import { writeRecord } from "../writes/write.ts";
 
 /** Stores each missing index, so that all writes maintain it. Then it indexes the older records. */
 export async function prepare(store: Store, options: UpkeepOptions): Promise<void> {

@@ -5,13 +5,13 @@
 // because its records may be older than the field's transform. A group of mixed types takes any
 // bound as it is.
 import { types } from "node:util";
-import { badRequest } from "../../../errors.ts";
-import { warnOfCollection } from "../../warnings/warnings.ts";
-import { scalarOf } from "../arguments.ts";
-import type { Store } from "../store.ts";
-import type { RangeOptions } from "../types.ts";
-import { STORED_DATE, storedDateOf, WITH_OFFSET } from "../values/dates.ts";
-import { booleanIn, numberIn } from "../values/guesses.ts";
+import { badRequest } from "../../../../errors.ts";
+import { warnOfCollection } from "../../../warnings/warnings.ts";
+import { scalarOf } from "../../model/arguments.ts";
+import type { Store } from "../../store/store.ts";
+import type { RangeOptions } from "../../model/types.ts";
+import { STORED_DATE, storedDateOf, WITH_OFFSET } from "../../values/dates.ts";
+import { booleanIn, numberIn } from "../../values/guesses.ts";
 import { kindOfField } from "./field-kind.ts";
 import { type Group, kindOfGroup } from "./group-kind.ts";
 import { hasCase, type Kind } from "./kind.ts";

@@ -1,10 +1,10 @@
 // Says what to do about a damaged key of a collection. The server's advice is to put the key, which
 // a collection's `put` cannot do: it needs the old record to find that record's entries.
-import { KvError } from "../../errors.ts";
-import { quotedKey, shellWord } from "../../text.ts";
-import type { ClientInternals } from "../requests/client-internals.ts";
-import type { Declaration } from "./declaration.ts";
-import { parseKey, rootOf, tenantOf } from "./format.ts";
+import { KvError } from "../../../errors.ts";
+import { quotedKey, shellWord } from "../../../text.ts";
+import type { ClientInternals } from "../../requests/client-internals.ts";
+import type { Declaration } from "../model/declaration.ts";
+import { parseKey, rootOf, tenantOf } from "../model/format.ts";
 
 /** Other keys keep their part of the transactions that a damaged record has lost. */
 export const HALF_TRANSACTION =

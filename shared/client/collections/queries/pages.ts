@@ -5,13 +5,13 @@ import { type Fields, isObject } from "../../../json.ts";
 import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, SCAN_LIMIT_DEFAULT } from "../../../limits.ts";
 import { CallDeadline } from "../../connection/takeover-signs.ts";
 import { hasExpired } from "../../waits/deadline.ts";
-import { checkCall } from "../arguments.ts";
-import { Loop, TransactionLoop } from "../loops.ts";
-import type { Page, Queries, Query } from "../queries.ts";
-import { decode } from "../record-codec.ts";
-import type { Store, StoredRecord } from "../store.ts";
-import type { ListOptions, RecordPage } from "../types.ts";
-import { locate } from "../walk.ts";
+import { checkCall } from "../model/arguments.ts";
+import { Loop, TransactionLoop } from "./loops.ts";
+import type { Page, Queries, Query } from "./queries.ts";
+import { decode } from "../values/record-codec.ts";
+import type { Store, StoredRecord } from "../store/store.ts";
+import type { ListOptions, RecordPage } from "../model/types.ts";
+import { locate } from "../store/walk.ts";
 import { cursorAt } from "./ranges.ts";
 
 /** A search doubles its reads until their records have this much JSON. */

@@ -3,24 +3,24 @@
 // Entries only point to records. A record is listed at the place that it has when it is read, so a
 // move within the page does not hide it. And a result only counts if the definition was the same
 // before and after its entries were read, because `prune` may have begun to delete them.
-import { KvError } from "../../errors.ts";
-import { asFields, type Fields, jsonIn } from "../../json.ts";
-import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../limits.ts";
-import { compareKeys } from "../../model/record.ts";
-import type { CommitOptions } from "../values/options.ts";
-import { warnOfCollection } from "../warnings/warnings.ts";
-import { declaredIndex, limitsOf, warnOfEntries, whereOf } from "./arguments.ts";
+import { KvError } from "../../../errors.ts";
+import { asFields, type Fields, jsonIn } from "../../../json.ts";
+import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../../limits.ts";
+import { compareKeys } from "../../../model/record.ts";
+import type { CommitOptions } from "../../values/options.ts";
+import { warnOfCollection } from "../../warnings/warnings.ts";
+import { declaredIndex, limitsOf, warnOfEntries, whereOf } from "../model/arguments.ts";
 import { convertBounds } from "./bounds/convert.ts";
-import type { Seen } from "./definition.ts";
-import { groupsOf, type RecordKey, recordKey, sortKeyOf, type StoredIndex } from "./format.ts";
-import { type EntryPage, Merge } from "./lists/merge.ts";
-import { prefetching } from "./lists/prefetch.ts";
-import { cursorAt, isWithin, parseCursor, partAfter, partUpTo, type Range, rangeOf } from "./lists/ranges.ts";
-import { explainMiss, isMeant, otherSpellings } from "./values/spellings.ts";
-import type { Store, StoredRecord } from "./store.ts";
-import type { ListOptions, RangeOptions, RecordPage } from "./types.ts";
-import { PlainView, type QueryView, textOf, TransactionView } from "./views.ts";
-import { firstEntries } from "./walk.ts";
+import type { Seen } from "../store/definition.ts";
+import { groupsOf, type RecordKey, recordKey, sortKeyOf, type StoredIndex } from "../model/format.ts";
+import { type EntryPage, Merge } from "./merge.ts";
+import { prefetching } from "./prefetch.ts";
+import { cursorAt, isWithin, parseCursor, partAfter, partUpTo, type Range, rangeOf } from "./ranges.ts";
+import { explainMiss, isMeant, otherSpellings } from "../values/spellings.ts";
+import type { Store, StoredRecord } from "../store/store.ts";
+import type { ListOptions, RangeOptions, RecordPage } from "../model/types.ts";
+import { PlainView, type QueryView, textOf, TransactionView } from "../store/views.ts";
+import { firstEntries } from "../store/walk.ts";
 
 /** The records on which a spelling may be confirmed. The first may be stray, or invalid. */
 const WITNESSES_MAX = 8;

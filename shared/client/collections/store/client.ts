@@ -1,6 +1,6 @@
 // What collections use of a `KvClient`. All their keys are relative to its prefix.
-import type { Atomic } from "../transactions/atomic.ts";
-import type { Entry } from "../values/entry.ts";
+import type { Atomic } from "../../transactions/atomic.ts";
+import type { Entry } from "../../values/entry.ts";
 import type {
   CommitOptions,
   CountOptions,
@@ -8,9 +8,9 @@ import type {
   OperationOptions,
   ScanOptions,
   ScanPageOptions,
-} from "../values/options.ts";
-import type { ScanPageWithEntries } from "../requests/results.ts";
-import type { Transaction } from "../transactions/transaction.ts";
+} from "../../values/options.ts";
+import type { ScanPageWithEntries } from "../../requests/results.ts";
+import type { Transaction } from "../../transactions/transaction.ts";
 
 export interface Client {
   get(key: string, options: OperationOptions): Promise<Entry | null>;

@@ -5,9 +5,9 @@
 // I5). For the same reason, scans must not overlap, as those of several groups would.
 import type { ScanAnswer } from "../../../protocol/client-messages.ts";
 import { type Prefetcher, withPrefetcher } from "../../requests/reads/prefetcher.ts";
-import { definitionKey, recordPrefix } from "../format.ts";
-import type { Store } from "../store.ts";
-import { PlainView, type QueryView, type Scanner, type Value } from "../views.ts";
+import { definitionKey, recordPrefix } from "../model/format.ts";
+import type { Store } from "../store/store.ts";
+import { PlainView, type QueryView, type Scanner, type Value } from "../store/views.ts";
 
 /** @returns the same view, unless it makes plain reads of a shared store */
 export function prefetching(store: Store, view: QueryView, scope: string): QueryView {

@@ -1,24 +1,24 @@
 // Warns if the schema, the indexes and the stored records do not fit together.
-import { type Fields, fieldsIn, isObject } from "../../json.ts";
-import { applicationClockMs } from "../../process/clock.ts";
-import { within } from "../../process/timers.ts";
-import { quotedKey } from "../../text.ts";
-import type { CommitOptions } from "../values/options.ts";
-import { continuing } from "../transactions/transaction.ts";
-import { untracked } from "../warnings/forgotten-tx.ts";
-import { warnOfCollection } from "../warnings/warnings.ts";
-import { limitsOf } from "./arguments.ts";
-import type { Declaration } from "./declaration.ts";
-import type { Seen } from "./definition.ts";
-import { entriesOf, groupsOf, parseKey, type RecordKey, recordKey, scopeOf } from "./format.ts";
-import { hiddenField, isMasked, warnOfToJson } from "./values/losses.ts";
-import { fieldSchemasOf } from "./values/field-schemas.ts";
-import { outputWith } from "./values/probes.ts";
-import type { Encoded } from "./record-codec.ts";
-import type { Store, StoredRecord } from "./store.ts";
-import { isSameJson, ownField, somePair } from "./values/trees.ts";
-import { PlainView, textOf } from "./views.ts";
-import { firstEntries } from "./walk.ts";
+import { type Fields, fieldsIn, isObject } from "../../../json.ts";
+import { applicationClockMs } from "../../../process/clock.ts";
+import { within } from "../../../process/timers.ts";
+import { quotedKey } from "../../../text.ts";
+import type { CommitOptions } from "../../values/options.ts";
+import { continuing } from "../../transactions/transaction.ts";
+import { untracked } from "../../warnings/forgotten-tx.ts";
+import { warnOfCollection } from "../../warnings/warnings.ts";
+import { limitsOf } from "../model/arguments.ts";
+import type { Declaration } from "../model/declaration.ts";
+import type { Seen } from "../store/definition.ts";
+import { entriesOf, groupsOf, parseKey, type RecordKey, recordKey, scopeOf } from "../model/format.ts";
+import { hiddenField, isMasked, warnOfToJson } from "../values/losses.ts";
+import { fieldSchemasOf } from "../values/field-schemas.ts";
+import { outputWith } from "../values/probes.ts";
+import type { Encoded } from "../values/record-codec.ts";
+import type { Store, StoredRecord } from "../store/store.ts";
+import { isSameJson, ownField, somePair } from "../values/trees.ts";
+import { PlainView, textOf } from "../store/views.ts";
+import { firstEntries } from "../store/walk.ts";
 
 const SAMPLE_KEYS = 100;
 /** Large records end the sample early. */

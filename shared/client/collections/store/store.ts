@@ -1,23 +1,23 @@
 // What a collection and its tenants share: the client, the definition, and the turns of its writes.
-import { assert } from "../../assert.ts";
-import { KvError } from "../../errors.ts";
-import { asFields, jsonIn } from "../../json.ts";
-import { KEY_BYTES_MAX, RECORD_ENTRIES_MAX } from "../../limits.ts";
-import { monotonicMs } from "../../process/clock.ts";
-import { quotedKey } from "../../text.ts";
-import { CLIENT_INTERNALS, type ClientInternals } from "../requests/client-internals.ts";
-import { continuing, runTransaction, type Transaction } from "../transactions/transaction.ts";
-import { noticeChange, noticeRead, untracked } from "../warnings/forgotten-tx.ts";
-import { limitsOf } from "./arguments.ts";
+import { assert } from "../../../assert.ts";
+import { KvError } from "../../../errors.ts";
+import { asFields, jsonIn } from "../../../json.ts";
+import { KEY_BYTES_MAX, RECORD_ENTRIES_MAX } from "../../../limits.ts";
+import { monotonicMs } from "../../../process/clock.ts";
+import { quotedKey } from "../../../text.ts";
+import { CLIENT_INTERNALS, type ClientInternals } from "../../requests/client-internals.ts";
+import { continuing, runTransaction, type Transaction } from "../../transactions/transaction.ts";
+import { noticeChange, noticeRead, untracked } from "../../warnings/forgotten-tx.ts";
+import { limitsOf } from "../model/arguments.ts";
 import type { Client } from "./client.ts";
 import { withDamageAdvice } from "./damage-advice.ts";
-import type { Declaration } from "./declaration.ts";
+import type { Declaration } from "../model/declaration.ts";
 import { StoredDefinition } from "./definition.ts";
-import { DEFINITION_COPIES, entriesOf, type RecordKey, recordKey, rootOf, type StoredIndex } from "./format.ts";
+import { DEFINITION_COPIES, entriesOf, type RecordKey, recordKey, rootOf, type StoredIndex } from "../model/format.ts";
 import { inQueue } from "./turns.ts";
-import type { RecordOptions } from "./types.ts";
+import type { RecordOptions } from "../model/types.ts";
 import { PlainView, type QueryView, type Scanner, TransactionView, type Value, type View, type Work } from "./views.ts";
-import { QueuedWrite, type WriteOptions } from "./writes/shared-commits.ts";
+import { QueuedWrite, type WriteOptions } from "./shared-commits.ts";
 
 /** Further writes would only wait at the leader for a copy of the definition, and time out there. */
 const CONCURRENT_WRITES_MAX = 2 * DEFINITION_COPIES;

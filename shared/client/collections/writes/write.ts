@@ -1,17 +1,17 @@
 // Changes one record and its index entries in a transaction (I1, I2, I3). No other code changes a
 // record.
-import { isDamaged, KvError } from "../../errors.ts";
-import type { Fields } from "../../json.ts";
-import { quotedKey } from "../../text.ts";
-import type { Seen } from "./definition.ts";
-import { warnOfNewerFields } from "./drift.ts";
-import { entriesOf, type RecordKey, type StoredIndex } from "./format.ts";
-import { reportMove } from "./loops.ts";
-import { type Encoded, withDetails } from "./record-codec.ts";
-import type { Store } from "./store.ts";
-import type { RecordOptions } from "./types.ts";
-import { isSameExpiry, type TransactionView, type Value, type Work } from "./views.ts";
-import { storedFields } from "./values/record-json.ts";
+import { isDamaged, KvError } from "../../../errors.ts";
+import type { Fields } from "../../../json.ts";
+import { quotedKey } from "../../../text.ts";
+import type { Seen } from "../store/definition.ts";
+import { warnOfNewerFields } from "../upkeep/drift.ts";
+import { entriesOf, type RecordKey, type StoredIndex } from "../model/format.ts";
+import { reportMove } from "../queries/loops.ts";
+import { type Encoded, withDetails } from "../values/record-codec.ts";
+import type { Store } from "../store/store.ts";
+import type { RecordOptions } from "../model/types.ts";
+import { isSameExpiry, type TransactionView, type Value, type Work } from "../store/views.ts";
+import { storedFields } from "../values/record-json.ts";
 
 interface Replaced<After extends Value | undefined = Value | undefined> {
   readonly before: Value | undefined;
