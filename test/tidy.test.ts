@@ -100,8 +100,10 @@ const SAMPLES: Record<keyof typeof RULES, Sample> = {
       file("storage-node/engine/c.ts", 'import { x } from "../server.ts";'),
       file("shared/d.ts", 'import { x } from "./model/x.ts";'),
       file("coordinator/new/e.ts", ""),
+      file("shared/client/connection/f.ts", 'import { x } from "../requests/x.ts";'),
+      file("shared/client/collections/store/g.ts", 'import { x } from "../writes/x.ts";'),
     ],
-    complaints: 5,
+    complaints: 7,
     good: [file("coordinator/shell/a.ts", 'import { x } from "../backup/x.ts";')],
   },
   citedFilesExist: {

@@ -1,6 +1,7 @@
 // How a process reaches one embedded store: alone (exclusive-access.ts), or with others (sharing/).
 
-import type { Attachment, OpenOptions } from "../../shared/client/embedded/options.ts";
+import type { Attachment } from "../../shared/client/connection/attachment.ts";
+import type { OpenOptions } from "../../shared/client/embedded/options.ts";
 import { KvError } from "../../shared/errors.ts";
 
 /** Calls of `open` may overlap each other, but none overlaps `close`. */

@@ -84,24 +84,44 @@ export const clientsStayOutside: Rule = (files) =>
 /** The folders of each part, from the bottom up. `.` stands for the files beside them. */
 const LAYERS: Readonly<Record<string, readonly string[]>> = {
   shared: [".", "model metrics protocol", "net process", "client"],
+  "shared/client": [
+    "warnings",
+    "values",
+    "waits",
+    "connection",
+    "requests",
+    "locks",
+    "watches",
+    "streams",
+    "transactions",
+    "collections",
+    ".",
+    "embedded",
+    "pubsub",
+    "adapters",
+  ],
+  "shared/client/collections": ["model", "values", "store", "queries", "writes", "upkeep", "."],
   "storage-node": ["engine", "core", "."],
   coordinator: ["core", "server", "records", "backup", "redis", "http", "embedded", "testing", "shell", "cli", "."],
 };
 
-function layerOf(path: string): number {
-  const [top = "", folder = "", ...rest] = path.split("/");
-  return LAYERS[top]?.findIndex((layer) => layer.split(" ").includes(rest.length > 0 ? folder : ".")) ?? -1;
+function layerOf(part: string, path: string): number {
+  const [folder = "", ...rest] = path.slice(part.length + 1).split("/");
+  return LAYERS[part]?.findIndex((layer) => layer.split(" ").includes(rest.length > 0 ? folder : ".")) ?? -1;
+}
+
+function upwardImports(part: string, file: SourceFile): string[] {
+  if (!file.path.startsWith(`${part}/`)) return [];
+  const layer = layerOf(part, file.path);
+  if (layer < 0) return [`${file.path}: its folder is missing in LAYERS`];
+  return importsOf(file)
+    .filter(({ target }) => target.startsWith(`${part}/`) && layerOf(part, target) > layer)
+    .map(({ target }) => `${file.path}: imports ${target}, which is in a layer above it`);
 }
 
 /** A file imports only from its own layer and from those below it. */
 export const noImportRunsUpwards: Rule = (files) =>
-  files.filter(isOurs).flatMap((file) => {
-    const layer = layerOf(file.path);
-    if (layer < 0) return [`${file.path}: its folder is missing in LAYERS`];
-    return importsOf(file)
-      .filter(({ target }) => topOf(target) === topOf(file.path) && layerOf(target) > layer)
-      .map(({ target }) => `${file.path}: imports ${target}, which is in a layer above it`);
-  });
+  files.filter(isOurs).flatMap((file) => Object.keys(LAYERS).flatMap((part) => upwardImports(part, file)));
 
 const COMMENT_LINE = /^\s*(?:\/\/|\/?\*)/;
 const CITED_FILE = /(?<![\w/.*>-])[\w./-]*\w(?<!\.d)\.ts\b/g;

@@ -4,7 +4,7 @@
 import { existsSync } from "node:fs";
 import path from "node:path";
 import { allSettled } from "../../../shared/all-settled.ts";
-import type { Holder } from "../../../shared/client/embedded/options.ts";
+import type { Holder } from "../../../shared/client/connection/attachment.ts";
 import { EMBEDDED_NODE } from "../../../shared/net/inside.ts";
 import type { Transport } from "../../../shared/net/sockets.ts";
 import { connectToHolder } from "../../../shared/net/store-socket.ts";

@@ -2,7 +2,7 @@
 import type { Access } from "../../../coordinator/embedded/access.ts";
 import { SharedAccess } from "../../../coordinator/embedded/sharing/shared-access.ts";
 import { Clients } from "../../../coordinator/embedded/stores.ts";
-import type { Attachment } from "../../../shared/client/embedded/options.ts";
+import type { Attachment } from "../../../shared/client/connection/attachment.ts";
 import { isFinal } from "../../../shared/client/requests/retries/retry-transient.ts";
 import type { KvError } from "../../../shared/errors.ts";
 import { CLAIM_MS_MAX, PATH, type SimulatedDirectory, SLOW_MS_MAX } from "./simulated-directory.ts";

@@ -117,24 +117,6 @@ export function warnOfDrops(declaration: Declaration, seen: Seen, before: string
   );
 }
 
-/** For a write by older code, which cannot mean to remove a field that its schema does not read. */
-export function warnOfNewerFields({ name, schema }: Declaration, before: string, after: string): void {
-  const unread = countUnread(schema, before);
-  if (unread === 0 || countUnread(schema, after) >= unread) return;
-  const text = "a write drops fields that this schema lacks, and that a higher version may use";
-  warnOfCollection(name, "HOLDFAST_NEWER_FIELDS", `${text}: use update, and let nested objects keep unknown fields`);
-}
-
-function countUnread(schema: Declaration["schema"], text: string): number {
-  const stored = fieldsIn(text);
-  let count = 0;
-  somePair(stored, outputWith(schema, text, {}) ?? stored, (_value, read) => {
-    if (read === undefined) count++;
-    return false;
-  });
-  return count;
-}
-
 /** Finds the indexed fields for which no record has a value, although they are not just optional. */
 export class EmptyFields {
   readonly #declaration: Declaration;

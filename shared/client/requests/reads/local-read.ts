@@ -6,16 +6,10 @@
 import { monotonicMs } from "../../../process/clock.ts";
 import { nextIteration } from "../../../process/timers.ts";
 import type { ScanAnswer, ScanRequest } from "../../../protocol/client-messages.ts";
-import type { LocalValue } from "../../../protocol/node-messages.ts";
+import type { ReadLocally, ScanLocally } from "../../connection/attachment.ts";
 import type { ScanMessage } from "../../connection/wire.ts";
 import { withoutPrefix } from "../prefix.ts";
 import { type Found, foundAt } from "./quorum-read.ts";
-
-/** @returns null if the key has no value, and undefined if a request has to be sent */
-export type ReadLocally = (key: string) => LocalValue | null | undefined;
-
-/** @returns undefined if a request has to be sent */
-export type ScanLocally = (request: Omit<ScanRequest, "id">) => ScanAnswer | undefined;
 
 const WITHOUT_ITERATION_MS_MAX = 1;
 

@@ -3,8 +3,8 @@ import { connect as dial } from "node:net";
 import { once } from "node:events";
 import { expect, onTestFinished, test } from "vitest";
 import { connect, type KvClient, KvError } from "../../../../shared/client/client.ts";
+import type { Attachment, GuestLink } from "../../../../shared/client/connection/attachment.ts";
 import { openWith } from "../../../../shared/client/embedded/open.ts";
-import type { Attachment, GuestLink } from "../../../../shared/client/embedded/options.ts";
 import { pauseTimeInStalls } from "../../../support/fake-time.ts";
 import { FakeServer } from "../fake-server.ts";
 
