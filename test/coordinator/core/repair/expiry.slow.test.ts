@@ -112,7 +112,7 @@ test("E8: while the sweep is far behind, a put with a TTL waits for it, but succ
   expect(durationOf({ ttlMs: 3_600_000 })).toBeLessThan(100);
 });
 
-test("E8: a late sweep leaves busy clients half of each second, and still catches up", () => {
+test.for([120, 400])("E8: a late sweep with steps of %i ms leaves clients half the time, and catches up", (stepMs) => {
   const world = cluster(5);
   const keys = fillPartition(world, 7_000, 5_000);
   world.network.intercept = (passing) => (expirySweep(passing) ? "lost" : undefined);
@@ -121,14 +121,14 @@ test("E8: a late sweep leaves busy clients half of each second, and still catche
   world.network.intercept = (passing) => {
     if (!expirySweep(passing)) return undefined;
     listedAt.push(world.timers.now);
-    return 120;
+    return stepMs;
   };
   while (keys.some((key) => stored(world, A, key) !== null)) {
     expect(listedAt.length).toBeLessThan(100);
     for (let puts = 0; puts < 20; puts++) world.ask({ op: "put", key: "busy", value: "x" });
   }
   const gaps = listedAt.slice(1).map((at, place) => at - listedAt[place]!);
-  const hurried = gaps.slice(gaps.findIndex((gap) => gap > 100 && gap < 300));
-  expect(Math.max(...hurried)).toBeGreaterThan(400);
-  expect(Math.max(...hurried)).toBeLessThan(800);
+  const longestPauseMs = Math.max(...gaps.slice(-12)) - stepMs;
+  expect(longestPauseMs).toBeGreaterThan(450);
+  expect(longestPauseMs).toBeLessThan(700);
 });
