@@ -100,7 +100,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "pubsub",
     "adapters",
   ],
-  "shared/client/collections": ["model", "values", "store", "queries", "writes", "upkeep", "."],
+  "shared/client/collections": ["model", "values", "store", "queries", "live", "writes", "upkeep", "."],
   "storage-node": ["engine", "core", "."],
   coordinator: ["core", "server", "records", "backup", "redis", "http", "embedded", "testing", "shell", "cli", "."],
 };

@@ -74,9 +74,9 @@ export class ChangeFeed {
     this.#subscription.link?.requestCursor(this.#subscription);
   }
 
-  /** Drops the cursor and restarts with a full listing. */
-  startOver(): void {
-    this.#subscription.since = undefined;
+  /** Drops the cursor and restarts, by default with a full listing. */
+  startOver(since?: "now"): void {
+    this.#subscription.since = since;
     if (!this.#subscription.link) return;
     this.#hub.remove(this.#subscription);
     this.start();

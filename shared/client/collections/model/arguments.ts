@@ -29,6 +29,7 @@ const OPTIONS = {
   delete: RECORD,
   list: ["limit", ...LOOP],
   iterate: LOOP,
+  watch: ["limit", ...LOOP.filter((name) => name !== "tx")],
   count: RANGE,
   "count without an index": LIMITS,
   all: LIMITS,

@@ -313,6 +313,22 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
     options?: Omit<ListOptions<IndexBound<Output, Indexes[Name]>, Output>, "limit">,
   ): AsyncGenerator<Output, void, undefined>;
 
+  /**
+   * Yields the page of `list`, and again whenever it has changed. A slow loop skips to the latest
+   * page. After the first page, it outlasts any outage. `signal` ends the loop without an error, and
+   * so does closing the client.
+   *
+   * ```ts
+   * for await (const { items } of users.watch("city", { city: "Rome" })) console.log(items);
+   * ```
+   * @throws KvError as `list` does. After the first page, transient errors are retried.
+   */
+  watch<Name extends keyof Indexes & string>(
+    index: Name,
+    where: ListWhere<IndexWhere<Output, Indexes[Name]>>,
+    options?: Omit<ListOptions<IndexBound<Output, Indexes[Name]>, Output>, "tx">,
+  ): AsyncGenerator<RecordPage<Output>, void, undefined>;
+
   // A wrapper such as `(index, where, options) => …` only gets its types if all three signatures
   // have the same type parameter, and take that many arguments.
   /** Counts the records of this tenant. It searches all slots: an index without `by` is faster. */

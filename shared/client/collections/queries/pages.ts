@@ -21,6 +21,12 @@ const SEARCHED_IN_TRANSACTION_MAX = 50;
 
 export type PageOptions = ListOptions<unknown, Fields>;
 
+export interface DecodedPage {
+  /** By id, because a record that moves can be in two reads. */
+  readonly found: Map<string, { readonly record: Fields; readonly text: string }>;
+  readonly next: string | undefined;
+}
+
 export async function list(
   store: Store,
   queries: Queries,
@@ -28,29 +34,41 @@ export async function list(
   options: PageOptions,
 ): Promise<RecordPage<Fields>> {
   checkCall(store.declaration.name, "list", options);
+  return recordsOf(await readPage(store, queries, query, options));
+}
+
+export function recordsOf({ found, next }: DecodedPage): RecordPage<Fields> {
+  return { items: [...found.values()].map(({ record }) => record), next };
+}
+
+export async function readPage(
+  store: Store,
+  queries: Queries,
+  query: Query,
+  options: PageOptions,
+): Promise<DecodedPage> {
   const { limit = LIST_LIMIT_DEFAULT, filter, timeoutMs = store.internals.explicitTimeoutMs } = options;
   const deadline = new CallDeadline(store.internals.finder.takeover, { timeoutMs });
   const isWanted = selectorOf(options);
-  // By id, because a record that moves can be in two reads.
-  const items = new Map<string, Fields>();
+  const found: DecodedPage["found"] = new Map();
   let next: string | undefined; // set when the page is full
   const read = (asked: PageOptions): Promise<Page> => store.read(asked, (view) => queries.list(view, query, asked));
   let page = await read(filter ? { ...options, offset: 0, limit: limit + 1 } : options);
   for (;;) {
     for (const stored of page.items) {
-      if (items.has(stored.at.id)) continue;
+      if (found.has(stored.at.id)) continue;
       const { record, error } = tryDecode(store, stored);
       if (record && !isWanted(record)) continue;
       // This record begins the next page, which also reports it if it is invalid.
-      if (next !== undefined) return { items: [...items.values()], next };
-      if (record) items.set(stored.at.id, record);
+      if (next !== undefined) return { found, next };
+      if (record) found.set(stored.at.id, { record, text: stored.text });
       else await reportInvalid(store, stored, error);
-      if (items.size === limit) next = cursorAt(page.index, stored.sortKey);
+      if (found.size === limit) next = cursorAt(page.index, stored.sortKey);
     }
-    if (page.next === undefined) return { items: [...items.values()], next: undefined };
+    if (page.next === undefined) return { found, next: undefined };
     // A transaction has a deadline of its own, and a limit on its reads.
     const isLate = Boolean(filter) && !options.tx && hasExpired(deadline);
-    if (next !== undefined && (!filter || isLate)) return { items: [...items.values()], next };
+    if (next !== undefined && (!filter || isLate)) return { found, next };
     if (isLate) throw tooFewMatches(deadline.totalMs);
     const further = Math.min(limitAfter(page), options.tx ? SEARCHED_IN_TRANSACTION_MAX : Infinity);
     page = await read({ ...options, offset: 0, after: page.next, limit: further });

@@ -114,6 +114,11 @@ export class StoredDefinition {
     return this.#parse(value) as Seen;
   }
 
+  /** Whether the last read has found a definition, and that lacks the index. */
+  hasDropped({ name }: DeclaredIndex): boolean {
+    return this.#parse(this.#latest)?.own.has(name) === false;
+  }
+
   notBuilt({ name }: DeclaredIndex): KvError {
     return this.#notReady(`has not built its index ${name}, or has dropped it`, { index: name });
   }

@@ -1,4 +1,5 @@
-// Limits how many writes run concurrently. The others wait in order, before their deadlines begin.
+// Limits how many writes, or reads of live lists, run concurrently. The others wait in order, before
+// their deadlines begin.
 //
 // Unlike a `Pacer`, it never exceeds its limit. After a stall, thousands of transactions would
 // otherwise begin together, conflict and overtake each other. In an outage, it refuses them.
@@ -82,7 +83,7 @@ export class Turns {
     if (!this.#failure || monotonicMs() - Math.max(sinceMs, this.#failure.atMs) < patience.outageMs) return;
     this.#passOn();
     const { code, outcome } = this.#failure.error;
-    const text = `the writes before this one fail with ${code}: try again later; nothing was sent`;
+    const text = `the calls before this one fail with ${code}: try again later; nothing was sent`;
     throw new KvError(outcome === "failed" ? code : "OVERLOADED", text);
   }
 

@@ -142,6 +142,10 @@ const RANGES: Calls = {
     return [await lenient.list("rank", WEB), errors];
   },
   iterate: (issues) => all(issues.iterate("label", { labels: null }, { from: "2", reverse: true, ...TIME_LIMITS })),
+  watch: async (issues) => {
+    const pages = issues.watch("rank", WEB, { limit: 1, ...TIME_LIMITS });
+    return [await pages.next(), await issues.update("1", { rank: 0 }), await pages.next(), await pages.return()];
+  },
   count: (issues) => issues.count("rank", WEB, { from: 2, to: 3, ...TIME_LIMITS }),
 };
 

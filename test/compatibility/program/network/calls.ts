@@ -130,6 +130,7 @@ const COLLECTIONS: Table = {
     update: (issues) => issues.update("1", { rank: 9 }),
     delete: (issues) => issues.delete("1"),
     iterate: (issues) => all(issues.iterate("rank", WEB)),
+    watch: (issues) => issues.watch("rank", WEB).next(),
     count: (issues) => issues.count("rank", WEB),
     "count without an index": (issues) => issues.count(),
     all: (issues) => all(issues.all()),

@@ -1,0 +1,209 @@
+// `watch` of a collection: reads a list again whenever a change may have reached its page (I13).
+//
+// A change only marks the list as stale. The read follows when the loop asks for its next page, so
+// a burst or a slow loop skips to the latest one, and nothing is buffered.
+import { createHash } from "node:crypto";
+import { types } from "node:util";
+import type { KvError } from "../../../errors.ts";
+import type { Fields } from "../../../json.ts";
+import { LIVE_LIST_PAUSE_MS, LIVE_LIST_READS_MAX } from "../../../limits.ts";
+import { monotonicMs } from "../../../process/clock.ts";
+import { CallDeadline } from "../../connection/takeover-signs.ts";
+import { clientClosed } from "../../requests/close-gate.ts";
+import { isFinal, isRetryable } from "../../requests/retries/retry-transient.ts";
+import { onAbort } from "../../waits/abort.ts";
+import { closable } from "../../waits/closable.ts";
+import { backoffMs, type Deadline, pause, waitFor } from "../../waits/deadline.ts";
+import { checkCall, declaredIndex, whereOf } from "../model/arguments.ts";
+import { type DeclaredIndex, definitionKey } from "../model/format.ts";
+import type { RecordPage } from "../model/types.ts";
+import { type DecodedPage, type PageOptions, readPage, recordsOf } from "../queries/pages.ts";
+import type { Queries, Query } from "../queries/queries.ts";
+import { prefixOf } from "../queries/ranges.ts";
+import type { Store } from "../store/store.ts";
+import { inQueue } from "../store/turns.ts";
+import { SharedFeed, type Subscriber } from "./shared-feed.ts";
+import { subjectOfRecord, subjectsOfQuery } from "./subjects.ts";
+
+/** Two queues, so that a new viewer does not wait for all lists that a failover has woken. */
+const FIRST_PAGES = { name: "first pages", runningMax: LIVE_LIST_READS_MAX / 2 };
+const LATER_PAGES = { name: "later pages", runningMax: LIVE_LIST_READS_MAX / 2 };
+/** The copy that queries read. */
+const DEFINITION = definitionKey("", 0);
+
+type Pages = AsyncGenerator<RecordPage<Fields>, void, undefined>;
+
+/** Nothing is sent or held before the loop begins. @throws KvError BAD_REQUEST, TOO_LARGE */
+export function watchList(store: Store, queries: Queries, query: Query, options: PageOptions): Pages {
+  const { name, indexes, schema } = store.declaration;
+  checkCall(name, "watch", options);
+  const index = declaredIndex(indexes, query.name, false);
+  const groups = subjectsOfQuery(schema, index, whereOf(index, query.where));
+  const watched = { ...query, where: snapshotOf(query.where as Fields), index, groups };
+  const asked = snapshotOf(options);
+  let list: LiveList | undefined;
+  async function* pages(): Pages {
+    if (asked.signal?.aborted) return;
+    if (store.internals.gate.refuses) throw clientClosed();
+    list = new LiveList(store, queries, watched, asked);
+    try {
+      for (let page = await list.next(); page; page = await list.next()) yield page;
+    } finally {
+      list.close();
+    }
+  }
+  return closable(pages(), () => list?.close());
+}
+
+/** The caller may reuse its objects, such as one Date for each day of a week. */
+function snapshotOf<Given extends object>(given: Given): Given {
+  const fields = Object.entries(given).map(([name, value]) => [name, types.isDate(value) ? new Date(value) : value]);
+  return Object.fromEntries(fields) as Given;
+}
+
+interface WatchedQuery extends Query {
+  readonly index: DeclaredIndex;
+  /** As subjects. */
+  readonly groups: readonly string[];
+}
+
+class LiveList implements Subscriber {
+  readonly #store: Store;
+  readonly #queries: Queries;
+  readonly #query: WatchedQuery;
+  readonly #options: PageOptions;
+  readonly #tenantFeed: SharedFeed;
+  readonly #definitionFeed: SharedFeed;
+  readonly #closing = new AbortController();
+  readonly #unsubscribeAbort: () => void;
+  #error: KvError | undefined;
+  #isStale = true;
+  #onWake: (() => void) | undefined;
+  #nextReadAtMs = 0;
+  /** Of the last page. Undefined before the first. */
+  #digest: string | undefined;
+
+  constructor(store: Store, queries: Queries, query: WatchedQuery, options: PageOptions) {
+    const { finder, prefix, watches } = store.internals;
+    this.#store = store;
+    this.#queries = queries;
+    this.#query = query;
+    this.#options = { ...options, signal: this.#closing.signal };
+    this.#tenantFeed = SharedFeed.of(finder, prefix + query.scope);
+    this.#tenantFeed.subscribe(this, query.groups);
+    this.#definitionFeed = SharedFeed.of(finder, prefix + store.root, DEFINITION);
+    this.#definitionFeed.subscribe(this, [prefixOf(DEFINITION)]);
+    this.#unsubscribeAbort = onAbort(options.signal, () => this.close());
+    watches.add(this);
+  }
+
+  get index(): DeclaredIndex {
+    return this.#query.index;
+  }
+
+  wake(): void {
+    this.#isStale = true;
+    this.#onWake?.();
+  }
+
+  /** @param error What the loop throws. */
+  close(error?: KvError): void {
+    if (this.#isClosed) return;
+    this.#error = error;
+    this.#closing.abort();
+    this.#tenantFeed.unsubscribe(this);
+    this.#definitionFeed.unsubscribe(this);
+    this.#unsubscribeAbort();
+    this.#store.internals.watches.delete(this);
+    this.wake();
+  }
+
+  /** @returns undefined at the end */
+  async next(): Promise<RecordPage<Fields> | undefined> {
+    try {
+      const page = await (this.#digest === undefined ? this.#firstPage() : this.#laterPage());
+      if (!this.#isClosed) return page;
+    } catch (error) {
+      if (!this.#isClosed) throw error;
+    }
+    if (this.#error) throw this.#error;
+    return undefined;
+  }
+
+  /** If the feeds are late, it reads anyway, and so fails as `list` does in an outage. */
+  async #firstPage(): Promise<RecordPage<Fields> | undefined> {
+    const { internals } = this.#store;
+    const { timeoutMs = internals.explicitTimeoutMs, signal } = this.#options;
+    const deadline = new CallDeadline(internals.finder.takeover, { timeoutMs, signal });
+    while (!this.#isEstablished) {
+      const result = await waitFor(deadline, (done) => {
+        this.#onWake = done;
+        return () => (this.#onWake = undefined);
+      });
+      if (result !== "done") break;
+    }
+    return await this.#readInTurn(FIRST_PAGES, timeoutMs ?? internals.timeoutMs);
+  }
+
+  async #laterPage(): Promise<RecordPage<Fields> | undefined> {
+    let failures = 0;
+    while (!this.#isClosed) {
+      if (!this.#isStale || !this.#isEstablished) {
+        await new Promise<void>((resolve) => (this.#onWake = resolve));
+        continue;
+      }
+      await pause(this.#untilClosed, this.#nextReadAtMs - monotonicMs());
+      try {
+        const page = await this.#readInTurn(LATER_PAGES, Infinity);
+        if (page) return page;
+      } catch (error) {
+        if (!isRetryable(error) || isFinal(error) || this.#store.definition.hasDropped(this.index)) throw error;
+        // A restore or a build is under way, and the new definition will wake the list.
+        if (error.code === "NOT_READY") continue;
+        this.#isStale = true;
+        this.#nextReadAtMs = monotonicMs() + backoffMs(++failures);
+      }
+    }
+    return undefined;
+  }
+
+  #readInTurn(queue: typeof FIRST_PAGES, outageMs: number): Promise<RecordPage<Fields> | undefined> {
+    return inQueue(this.#store.internals.finder, queue, { ...this.#untilClosed, outageMs }, () =>
+      this.#tenantFeed.logging((changed) => this.#read(changed)),
+    );
+  }
+
+  /** @returns undefined unless the page differs from the last */
+  async #read(changed: ReadonlySet<string>): Promise<RecordPage<Fields> | undefined> {
+    this.#isStale = false; // before the read, so that a change during it causes another
+    const page = await readPage(this.#store, this.#queries, this.#query, this.#options);
+    if (this.#isClosed) return undefined;
+    this.#nextReadAtMs = monotonicMs() + LIVE_LIST_PAUSE_MS;
+    // A record can go without its entries, as when an operator deletes its key.
+    const records = [...page.found.keys()].map(subjectOfRecord);
+    this.#tenantFeed.subscribe(this, [...this.#query.groups, ...records]);
+    if (records.some((record) => changed.has(record))) this.wake();
+    const before = this.#digest;
+    this.#digest = digestOf(page);
+    return this.#digest === before ? undefined : recordsOf(page);
+  }
+
+  get #isEstablished(): boolean {
+    return this.#tenantFeed.isEstablished && this.#definitionFeed.isEstablished;
+  }
+
+  get #isClosed(): boolean {
+    return this.#closing.signal.aborted;
+  }
+
+  get #untilClosed(): Deadline {
+    return { deadlineAtMs: Infinity, signal: this.#closing.signal };
+  }
+}
+
+/** Of the stored text, because the loop may change the records that it gets. */
+function digestOf({ found, next = "" }: DecodedPage): string {
+  const hash = createHash("sha256").update(next);
+  for (const { text } of found.values()) hash.update(text);
+  return hash.digest("base64");
+}
