@@ -4,6 +4,7 @@ import { ALONE_SCRIPTS } from "./alone.ts";
 import { APPLICATION_SCRIPTS } from "./applications.ts";
 import { CLIENT_LIBRARY_SCRIPTS } from "./client-library.ts";
 import { COLLECTION_SCRIPTS } from "./collections.ts";
+import { LIVE_LIST_SCRIPTS } from "./live-lists.ts";
 import { STREAM_SCRIPTS } from "./streams.ts";
 import { COUNT_SCRIPTS } from "./counts.ts";
 import { DIRECT_READ_SCRIPTS } from "./direct-reads.ts";
@@ -64,4 +65,5 @@ export const SCRIPTS: Scripts = {
   ...PUBSUB_SCRIPTS,
   ...APPLICATION_SCRIPTS,
   ...COLLECTION_SCRIPTS,
+  ...LIVE_LIST_SCRIPTS,
 };

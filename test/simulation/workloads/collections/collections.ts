@@ -1,4 +1,4 @@
-// An application with a collection, whose answers are compared with SQLite's (I1 to I12). Two
+// An application with a collection, whose answers are compared with SQLite's (I1 to I13). Two
 // clients run two releases for two tenants, while deploys, rewrites and audits pass beside them.
 //
 // The whole life of the application is one round of one client of applications.ts. It lasts until
@@ -13,6 +13,7 @@ import type { Application, ApplicationContext } from "../application.ts";
 import { guestClient } from "../library-client.ts";
 import { type Deploy, Deploys } from "./deploys.ts";
 import { asResult, insist } from "./library-calls.ts";
+import { LiveLists } from "./live-lists.ts";
 import { type Instance, instanceOf, OWN_INDEXES, RELEASES } from "./releases.ts";
 import { openTable } from "./sqlite-table.ts";
 import { allowStalls } from "./stalls.ts";
@@ -59,7 +60,8 @@ async function live(world: World, clients: readonly KvClient[], random: Random):
   const tenants = TENANTS.slice(first, first + 2).map((name) => new Tenant(around, name));
   await insist(() => instances[0]!.old.prepare());
   const deploys = new Deploys(world, instances, version);
-  await Promise.all(tenants.map((tenant) => tenant.fill(deploys.none())));
+  const lists = new LiveLists(world, instances, TENANTS.slice(first, first + 2));
+  await Promise.all([lists.add(deploys.none()), ...tenants.map((tenant) => tenant.fill(deploys.none()))]);
 
   for (let count = 0, isOver = false; !isOver; count++) {
     const isPrepared = deploys.unprepared.length === 0;
@@ -68,17 +70,20 @@ async function live(world: World, clients: readonly KvClient[], random: Random):
     const job = pick(random, [undefined, undefined, undefined, "rewrite", "check", "repair"] as const);
     const [refusals] = await Promise.all([
       deploy.ended,
+      lists.add(deploy),
       job && keepUp(pick(random, instances)!, job, deploy),
       ...tenants.map((tenant) => tenant.work(deploy, ROUNDS_PER_DEPLOY)),
     ]);
     for (const refusal of refusals) expectDuplicate(tenants, refusal);
     if (refusals.length > 0) await Promise.all(tenants.map((tenant) => tenant.resolveDuplicates(deploys.none())));
+    await lists.compare();
     isOver = count + 1 >= DEPLOYS_MIN && deploys.unprepared.length === 0 && isEnough(tally);
   }
   if (chance(random, 0.2)) await pick(random, tenants)!.clear();
   const calm = deploys.none();
   await Promise.all([keepUp(instances[0]!, "check", calm), ...tenants.map((tenant) => tenant.work(calm, 1))]);
-  world.trace(`compared with SQLite: ${JSON.stringify(tally)}`);
+  await lists.compare();
+  world.trace(`compared with SQLite: ${JSON.stringify({ ...tally, live: lists.compared })}`);
 }
 
 /** None of these changes what a release reads. Only unfinished deploys leave something to find. */

@@ -60,13 +60,20 @@ function patchOf({ kind, fields }: Upsert["update"]): Fields | ((record: Fields)
   return kind === "update" ? fields : ({ open }: Fields) => ({ ...fields, open: !open });
 }
 
-export async function runQuery(kv: KvClient, records: Records, query: Query, limits: Limits): Promise<Answer> {
-  const { kind, index, bounds, startsWith, except, offset, reverse, limit } = query;
+/** Those for the first page. */
+export function listArguments(query: Query): Required<Parameters<Records["list"]>> {
+  const { index, bounds, startsWith, except, offset, reverse, limit } = query;
   const where = Object.fromEntries(
     Object.entries(query.where).map(([field, value]) => [field, Array.isArray(value) ? anyOf(value) : value]),
   );
-  const options = { ...bounds, startsWith, ...limits };
   const filter = except && ((record: Fields): boolean => record[except[0]] !== except[1]);
+  return [index, where, { ...bounds, startsWith, filter, offset, reverse, limit }];
+}
+
+export async function runQuery(kv: KvClient, records: Records, query: Query, limits: Limits): Promise<Answer> {
+  const { kind } = query;
+  const [index, where, { filter, offset, reverse, limit, ...range }] = listArguments(query);
+  const options = { ...range, ...limits };
   if (kind === "count all") return await records.count(limits);
   if (kind === "count") return await records.count(index, where, options);
   if (kind === "iterate")
