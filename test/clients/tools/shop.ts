@@ -1,10 +1,6 @@
-// The program of docs/tutorial.md, changed as its section "Without a server" says.
-import fs from "node:fs";
+// A web server on `open`, with a counter, a queue and a stream.
 import { expect } from "vitest";
-import { codeBlocks } from "../../docs/markdown.ts";
 import type { Server } from "./project.ts";
-
-const PAGE = new URL("../../../docs/tutorial.md", import.meta.url);
 
 export interface ShopPorts {
   readonly shop: number;
@@ -14,11 +10,28 @@ export interface ShopPorts {
 }
 
 export function shopSource({ shop, port, http }: ShopPorts): string {
-  const blocks = codeBlocks({ path: PAGE.pathname, text: fs.readFileSync(PAGE, "utf8") });
-  const program = (blocks.find(({ language }) => language === "js")?.text ?? "")
-    .replace(/connect\(.*\);/, `open("./data", ${JSON.stringify({ timeoutMs: 60_000, port, http })});`)
-    .replace('listen(3000, "localhost")', `listen(${shop}, "127.0.0.1", () => console.log("listening"))`);
-  return `import { open } from "holdfast/embedded";\n${program}`;
+  return `import { createServer } from "node:http";
+import { Queue, setDefaultBackendFactory, Worker } from "bullmq";
+import { attempt } from "holdfast";
+import { addJob, bullmqBackend } from "holdfast/bullmq";
+import { open } from "holdfast/embedded";
+import { z } from "zod";
+
+const kv = await open("./data", ${JSON.stringify({ timeoutMs: 60_000, port, http })});
+const feed = kv.stream("feed", { schema: z.object({ user: z.string(), item: z.string() }) });
+await attempt(kv.put("stock:tea", "100", { ifAbsent: true }));
+setDefaultBackendFactory(bullmqBackend(kv));
+const mails = new Queue("mails", { connection: {} });
+new Worker("mails", async ({ data }) => console.log("Thank you, " + data.user), { connection: {} });
+
+createServer(async ({ method, url }, response) => {
+  if (method !== "POST") return response.end("Shop");
+  const order = Object.fromEntries(new URL(url, "http://localhost").searchParams);
+  const changes = kv.atomic().increment("stock:" + order.item, -1, { min: 0 }).add(feed, order);
+  addJob(changes, mails, "confirm", order);
+  await changes.commit();
+  response.end("Thank you!");
+}).listen(${shop}, "127.0.0.1", () => console.log("listening"));`;
 }
 
 /** Orders tea, and waits for the worker's mail. */
