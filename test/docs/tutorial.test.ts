@@ -1,138 +1,137 @@
-// Runs the program of docs/tutorial.md with a real browser, while first the leader and then the
-// program itself are killed. The oracle is the set of orders that the program has confirmed.
-import { type ChildProcess, spawn } from "node:child_process";
-import { once } from "node:events";
+// Follows docs/tutorial.md from `open` to the killed leader, with two windows of a real browser.
+import { execFileSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
-import { fileURLToPath } from "node:url";
-import { afterAll, expect, onTestFinished, test } from "vitest";
-import { connect, key } from "../../shared/client/client.ts";
+import type { Page } from "playwright-core";
+import { expect, onTestFinished, test } from "vitest";
 import { HAS_PACKAGES, PACKAGES } from "../clients/packages.ts";
-import { PATIENT } from "../support/patient.ts";
 import { soon } from "../support/polling.ts";
 import { freePort } from "../support/ports.ts";
 import { CHROMIUM, openBrowser, openPage } from "../support/processes/browser.ts";
-import { closeClusters, ClusterProcess } from "../support/processes/cluster-process.ts";
-import { codeBlocks } from "./markdown.ts";
+import { examplesOf, ROOT, type Running, Terminal } from "./terminal.ts";
 
-const ROOT = fileURLToPath(new URL("../../", import.meta.url));
-const PAGE = path.join(ROOT, "docs/tutorial.md");
-const PROGRAMS = codeBlocks({ path: PAGE, text: fs.readFileSync(PAGE, "utf8") }).filter(
-  ({ language }) => language === "js",
-);
-const PROGRAM = PROGRAMS[0]?.text ?? "";
-/** Of each item. */
-const STOCK = 100;
-const CUSTOMERS = 4;
+const PAGE = "docs/tutorial.md";
+const [PROGRAM = "", LOAD = ""] = examplesOf(PAGE).flatMap(({ language, text }) => (language === "js" ? [text] : []));
+const CAN_RUN = HAS_PACKAGES && CHROMIUM !== undefined;
 /** Neither markup nor a partition key. */
-const ODD_NAME = "<b>ann~x</b>";
+const ODD_TITLE = "<b>a~x</b>";
+/** It has passed, so its reminders are due. */
+const DAY = "2026-05-18";
 
-afterAll(() => closeClusters());
+function withConnect(program: string): string {
+  const diff = examplesOf(PAGE).find(({ text }) => text.startsWith("- "))!.text;
+  const added = diff.match(/(?<=^\+ ).*/gm)!;
+  return diff.match(/(?<=^- ).*/gm)!.reduce((text, line, at) => text.replace(line, added[at]!), program);
+}
 
-test("the shop is one program of under 80 lines, and none of them is long", () => {
+async function setUp() {
+  const [terminal, port, browser] = await Promise.all([Terminal.open(), freePort(), openBrowser()]);
+  onTestFinished(() => terminal[Symbol.asyncDispose]());
+  onTestFinished(() => browser.close());
+  fs.symlinkSync(path.join(PACKAGES, "zod"), path.join(terminal.folder, "node_modules/zod"));
+  const url = `http://127.0.0.1:${port}`;
+  const run = async (name: string, source: string): Promise<Running> => {
+    const local = source.replace("3000", String(port)).replaceAll("localhost", "127.0.0.1");
+    fs.writeFileSync(path.join(terminal.folder, name), local);
+    const running = terminal.start(`"$NODE" ${name} 2>&1`);
+    await soon(async () => await (await fetch(url)).text());
+    return running;
+  };
+  const openWindow = async () => {
+    const opened = await openPage(browser, url);
+    await opened.page.getByLabel("Day").fill(DAY);
+    return opened;
+  };
+  return { terminal, url, run, openWindow };
+}
+
+async function book(page: Page, title: string, room: string, start: number, end: number): Promise<void> {
+  await page.getByPlaceholder("What for?").fill(title);
+  for (const [label, value] of Object.entries({ Room: room, From: start, To: end }))
+    await page.getByLabel(label).selectOption(String(value));
+  await page.getByRole("button", { name: "Book" }).click();
+}
+
+async function titlesIn(page: Page): Promise<string[]> {
+  return (await page.locator("main button").allTextContents()).sort();
+}
+
+test("the program has at most 120 lines of 120 characters, and sets no timeout", () => {
   const lines = PROGRAM.trimEnd().split("\n");
-  expect(PROGRAMS).toHaveLength(1);
-  expect(lines.length).toBeLessThan(80);
-  expect(lines.filter((line) => line.length > 110)).toEqual([]);
+  expect(lines.length).toBeLessThanOrEqual(120);
+  expect(lines.filter((line) => line.length > 120 || line.includes("timeoutMs"))).toEqual([]);
 });
 
-/** The program, installed in the cluster's folder. */
-class Shop {
-  readonly url: string;
-  /** What its worker has printed. */
-  printed = "";
-  readonly #cluster: ClusterProcess;
-  #child: ChildProcess | undefined;
+test.skipIf(!CAN_RUN)("two windows stay current, and no request fails when the leader is killed", async () => {
+  const { terminal, url, run, openWindow } = await setUp();
+  const [, grow, kill] = terminal.commandsOf(PAGE, 3);
+  const onOpen = await run("rooms.mjs", PROGRAM);
+  const [one, other] = await Promise.all([openWindow(), openWindow()]);
+  const bothShow = (...titles: string[]) =>
+    expect.poll(() => Promise.all([titlesIn(one.page), titlesIn(other.page)])).toEqual([titles, titles]);
+  const message = () => other.page.locator("output").textContent();
 
-  constructor(cluster: ClusterProcess, port: number) {
-    this.#cluster = cluster;
-    this.url = `http://127.0.0.1:${port}`;
-    const modules = path.join(cluster.folder, "node_modules");
-    fs.mkdirSync(modules);
-    fs.symlinkSync(ROOT, path.join(modules, "holdfast"));
-    for (const name of ["bullmq", "zod"]) fs.symlinkSync(path.join(PACKAGES, name), path.join(modules, name));
-    const program = PROGRAM.replace('listen(3000, "localhost")', `listen(${port}, "127.0.0.1")`);
-    fs.writeFileSync(path.join(cluster.folder, "shop.mjs"), program);
-  }
+  await book(one.page, ODD_TITLE, "Attic", 9, 11);
+  await bothShow(ODD_TITLE);
+  await book(other.page, "Late", "Attic", 10, 12);
+  await expect.poll(message).toBe(`That overlaps with ${ODD_TITLE}.`);
+  await book(other.page, "Backwards", "Attic", 15, 14);
+  await expect.poll(message).toBe("A booking must end after its start.");
+  await expect.poll(() => onOpen.printed()).toBe(`Reminder: ${ODD_TITLE} at 9:00\n`);
+  const rivals = [11, 12, 13, 14].map((start) =>
+    fetch(`${url}/bookings?title=Rival&room=Attic&day=${DAY}&start=${start}&end=15`, { method: "POST" }),
+  );
+  expect((await Promise.all(rivals)).filter(({ ok }) => ok)).toHaveLength(1);
+  await bothShow(ODD_TITLE, "Rival");
 
-  async start(): Promise<void> {
-    const { folder: cwd, addresses } = this.#cluster;
-    const env = { ...process.env, HOLDFAST_CONNECT: addresses.join(",") };
-    this.#child = spawn(process.execPath, ["shop.mjs"], { cwd, env, stdio: ["ignore", "pipe", "inherit"] });
-    this.#child.stdout?.setEncoding("utf8").on("data", (text: string) => (this.printed += text));
-    await soon(async () => await (await fetch(this.url)).text());
-  }
+  await onOpen.stop("SIGINT");
+  await terminal.shell(grow);
+  const onCluster = await run("rooms.mjs", withConnect(PROGRAM));
+  one.page.once("dialog", (dialog) => void dialog.accept());
+  await one.page.getByText("Rival").click();
+  await bothShow(ODD_TITLE);
 
-  async kill(): Promise<void> {
-    if (this.#child?.kill("SIGKILL") === true) await once(this.#child, "exit");
-  }
+  await expect.poll(() => terminal.shell("npx holdfast status --json")).toMatch(/"standbys":\[[^\]]/);
+  const load = await run("load.mjs", LOAD);
+  const answered = (): number =>
+    Number(
+      load
+        .printed()
+        .match(/(?<=ok: )\d+/g)
+        ?.at(-1) ?? 0,
+    );
+  await expect.poll(answered).toBeGreaterThan(20);
+  await terminal.shell(kill);
+  await book(other.page, "Failover", "Garden", 9, 11);
+  await bothShow(ODD_TITLE, "Failover");
+  await expect.poll(() => onCluster.printed()).toContain("Reminder: Failover");
+  await expect.poll(answered).toBeGreaterThan(answered() + 50);
+  expect(load.printed()).not.toMatch(/failed: [^0]/);
+  expect(onCluster.printed()).toMatch(/^(Reminder: .*\n)+$/);
+  // The program was stopped once, and has refused two bookings.
+  expect([...one.problems, ...other.problems].filter((problem) => !/net::ERR_|40[09]/.test(problem))).toEqual([]);
+});
 
-  async buy(user: string, item: string): Promise<string> {
-    const query = new URLSearchParams({ user, item }).toString();
-    return await (await fetch(`${this.url}/orders?${query}`, { method: "POST" })).text();
-  }
-}
-
-test.skipIf(!HAS_PACKAGES || CHROMIUM === undefined)(
-  "a browser shows each order once and in order, while the leader and then the shop are killed",
-  async () => {
-    const cluster = await ClusterProcess.start({ nodes: 1, coordinators: 2 });
-    const shop = new Shop(cluster, await freePort());
-    onTestFinished(() => shop.kill());
-    const [browser] = await Promise.all([openBrowser(), shop.start()]);
-    onTestFinished(() => browser.close());
-    const { page, problems } = await openPage(browser, shop.url);
-    const shown = async (): Promise<string[]> => (await page.locator("li").allTextContents()).reverse();
-
-    await page.getByPlaceholder("Your name").fill(ODD_NAME);
-    await page.getByRole("button").click();
-    await expect.poll(shown).toEqual([`#1 ${ODD_NAME} bought tea`]);
-    await expect.poll(() => page.locator("output").textContent()).toBe("Thank you!");
-    expect(await shop.buy("", "tea")).toMatch(/^Enter your name/);
-
-    // The customers buy all the tea. The leader dies after a third of it, with orders in flight.
-    const buyers = [ODD_NAME];
-    const leader = await cluster.leader();
-    let killed: Promise<unknown> | undefined;
-    const customer = async (_: unknown, number: number): Promise<string> => {
-      for (let order = 1; ; order++) {
-        const user = `user ${number}.${order}`;
-        const answer = await shop.buy(user, "tea");
-        if (answer !== "Thank you!") return answer;
-        if (buyers.push(user) > STOCK / 3) killed ??= cluster.killCoordinator(leader, "SIGKILL");
-      }
-    };
-    const lastAnswers = await Promise.all(Array.from({ length: CUSTOMERS }, customer));
-    await killed;
-    expect(await cluster.leader()).not.toBe(leader);
-    expect(lastAnswers).toEqual(Array.from({ length: CUSTOMERS }, () => "Sold out."));
-    expect(buyers).toHaveLength(STOCK);
-    const thanked = (): string[] => [...new Set(shop.printed.trimEnd().split("\n"))].sort();
-    await expect.poll(thanked).toEqual(buyers.map((user) => `Thank you, ${user}`).sort());
-
-    // More orders than the ten that a new browser gets, while this one is disconnected.
-    await shop.kill();
-    await shop.start();
-    const late = Array.from({ length: 12 }, (_, index) => `late ${index}`);
-    for (const user of late) expect(await shop.buy(user, "coffee")).toBe("Thank you!");
-
-    await using kv = await connect(cluster.addresses, PATIENT);
-    const lines: string[] = [];
-    for await (const { id, value } of kv.stream<Order>("feed").read({ after: 0, wait: false }))
-      lines.push(`#${id} ${value.user} bought ${value.item}`);
-    await expect.poll(shown).toEqual(lines);
-    const everybody = [...buyers, ...late].sort();
-    expect(lines.map((line) => /^#\d+ (.*) bought/.exec(line)?.[1] ?? line).sort()).toEqual(everybody);
-    const stored: string[] = [];
-    for await (const entry of kv.scan({ prefix: "orders:", values: true })) stored.push(entry.json<Order>().user);
-    expect(stored.sort()).toEqual(everybody);
-    expect((await kv.count({ prefix: key`orders:${ODD_NAME}~` })).count).toBe(1);
-    expect((await kv.get("stock:tea"))?.text()).toBe("0");
-    expect(problems.filter((problem) => !problem.includes("net::ERR_"))).toEqual([]); // of the killed shop
-  },
-);
-
-interface Order {
-  readonly user: string;
-  readonly item: string;
-}
+// See test/pictures.md.
+if (process.env["PICTURES"] !== undefined)
+  test("the pictures show seven bookings", async () => {
+    const { run, openWindow } = await setUp();
+    await run("rooms.mjs", PROGRAM);
+    const { page } = await openWindow();
+    await page.setViewportSize({ width: 920, height: 680 });
+    await book(page, "Sprint planning", "Attic", 9, 11);
+    await book(page, "Design review", "Attic", 14, 16);
+    await book(page, "Stand-up", "Garden", 8, 9);
+    await book(page, "Team lunch", "Garden", 12, 13);
+    await book(page, "Retrospective", "Garden", 15, 17);
+    await book(page, "Customer workshop", "Library", 10, 13);
+    await book(page, "Interview", "Library", 14, 15);
+    await expect.poll(() => titlesIn(page)).toHaveLength(7);
+    await book(page, "Budget meeting", "Attic", 10, 12);
+    await page.getByText("That overlaps").waitFor();
+    for (const colorScheme of ["light", "dark"] as const) {
+      await page.emulateMedia({ colorScheme });
+      const small = execFileSync("pngquant", ["--speed", "1", "-"], { input: await page.screenshot() });
+      fs.writeFileSync(path.join(ROOT, `docs/images/tutorial-${colorScheme}.png`), small);
+    }
+  });
