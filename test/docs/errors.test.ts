@@ -1,7 +1,9 @@
-// Compares the error codes of the manual with those of the source.
+// Compares the manual's codes of errors and warnings with those of the source.
 import fs from "node:fs";
 import { expect, test } from "vitest";
 import { ERRORS } from "../../shared/errors.ts";
+import { withoutComments } from "../support/source-text.ts";
+import { readSources } from "./sources.ts";
 
 const PAGE = fs.readFileSync(new URL("../../docs/errors.md", import.meta.url), "utf8");
 
@@ -27,4 +29,14 @@ test("the manual gives the right HTTP statuses", () => {
   const stated = [...PAGE.matchAll(/`([A-Z_]+)` \((\d{3})\)/g)].map(([, code, http]) => [code, { http: Number(http) }]);
   expect(stated).not.toEqual([]);
   expect(ERRORS).toMatchObject(Object.fromEntries(stated));
+});
+
+/** Any other string of this form counts as a warning's code, whichever function emits it. */
+const ENVIRONMENT_VARIABLES = new Set(["HOLDFAST_CONNECT", "HOLDFAST_TOKEN"]);
+
+test("the manual lists every warning code once, and no other", () => {
+  const names = readSources().flatMap(({ text }) => withoutComments(text).match(/(?<=")HOLDFAST_\w+(?=")/g) ?? []);
+  const emitted = [...new Set(names)].filter((name) => !ENVIRONMENT_VARIABLES.has(name));
+  expect(emitted).toContain("HOLDFAST_WRITE_WITHOUT_TX");
+  expect(codesIn(section("## Warnings")).toSorted()).toEqual(emitted.toSorted());
 });
