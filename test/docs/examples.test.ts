@@ -44,6 +44,7 @@ const CHAPTERS = {
     "import-export",
     "zones",
     "failures",
+    "disks",
     "monitoring",
     "upgrades",
     "old-releases",

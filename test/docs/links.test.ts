@@ -3,7 +3,8 @@ import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
 import { brokenLinks, readPages } from "./links.ts";
-import { linksOf } from "./markdown.ts";
+import { headingsOf, linksOf } from "./markdown.ts";
+import { readSources } from "./sources.ts";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 const INDEX = "docs/README.md";
@@ -13,6 +14,16 @@ test("every link to a file or heading in the repository works", () => {
   expect(pages.map((page) => page.path)).toEqual(expect.arrayContaining(["README.md", "docs/client.md"]));
   expect(pages.flatMap(linksOf).length).toBeGreaterThan(20);
   expect(brokenLinks(ROOT, pages)).toEqual([]);
+});
+
+test("every page and section that a message or comment cites exists", () => {
+  const manual = readPages(ROOT, "docs").flatMap((page) => [
+    page.path,
+    ...[...headingsOf(page.text).values()].map(({ title }) => `"${title}" in ${page.path}`),
+  ]);
+  const cited = readSources().flatMap(({ text }) => text.match(/(?:"[^"\n]+" in )?(?<!\/)docs\/[\w/-]+\.md/g) ?? []);
+  expect(cited).toContain('"Stale copies" in docs/failures.md');
+  expect(cited.filter((citation) => !manual.includes(citation))).toEqual([]);
 });
 
 test("the index links to every page of the manual", () => {

@@ -22,32 +22,13 @@ async function startServer(terminal: Terminal, command = "false"): Promise<Runni
 }
 
 function failureCommands(terminal: Terminal): Readonly<Record<string, string | undefined>> {
-  const [
-    patient,
-    replace,
-    verify,
-    verifyFolder,
-    salvage,
-    salvageLog,
-    compact,
-    recover,
-    giveUpB,
-    giveUpC,
-    acceptOldData,
-  ] = terminal.commandsOf("docs/failures.md", 11);
-  return {
-    patient,
-    replace,
-    verify,
-    verifyFolder,
-    salvage,
-    salvageLog,
-    compact,
-    recover,
-    giveUpB,
-    giveUpC,
-    acceptOldData,
-  };
+  const [patient, replace, recover, giveUpB, giveUpC, acceptOldData] = terminal.commandsOf("docs/failures.md", 6);
+  return { patient, replace, recover, giveUpB, giveUpC, acceptOldData };
+}
+
+function diskCommands(terminal: Terminal): Readonly<Record<string, string | undefined>> {
+  const [verify, verifyFolder, salvage, salvageLog, compact] = terminal.commandsOf("docs/disks.md", 5);
+  return { verify, verifyFolder, salvage, salvageLog, compact };
 }
 
 // Each test continues with the cluster that the one before has left.
@@ -123,7 +104,8 @@ describe("one cluster", () => {
   });
 
   test("failures.md: an empty node replaces a dead one", async () => {
-    const { replace, verify } = failureCommands(terminal);
+    const { replace } = failureCommands(terminal);
+    const { verify } = diskCommands(terminal);
     await stop("B", "SIGKILL");
     await start("B", `${replace} --zone eu-1b`);
     await expect.poll(() => terminal.shell("holdfast get apple all")).toContain("123");
@@ -165,9 +147,9 @@ test("failures.md: a coordinator starts with a longer election timeout", async (
   expect(server.printed()).toContain("role=new");
 });
 
-test("failures.md: a closed store is verified, salvaged and compacted", async () => {
+test("disks.md: a closed store is verified, salvaged and compacted", async () => {
   await using terminal = await Terminal.open();
-  const { verifyFolder, salvage, salvageLog, compact } = failureCommands(terminal);
+  const { verifyFolder, salvage, salvageLog, compact } = diskCommands(terminal);
   const directory = path.join(terminal.folder, "data");
   {
     await using kv = await open(directory, PATIENT);
