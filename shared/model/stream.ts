@@ -1,4 +1,4 @@
-// The keys of a stream. They are a data format (docs/streams.md), all in one partition:
+// The keys of a stream. They are a data format (docs/internals/formats.md), all in one partition:
 //
 //   chat~head                   the id of the last message, such as 42. It never expires
 //   chat~msg:0000000000000042   a chunk: {"commit":"<random>","values":[…]}, with a TTL

@@ -1,4 +1,4 @@
-// The names and lines of the files that `follow` writes. docs/backup.md describes the format.
+// The names and lines of the files that `follow` writes, as in docs/internals/formats.md.
 //
 //   2026-12-22T13-02-11.480Z-whole.ndjson      a full backup: entries, then one mark
 //   2026-12-22T13-02-11.480Z-changes.ndjson    incremental changes: that mark, then more of both

@@ -1,5 +1,5 @@
 // Encodes one part of a key: text, a number or a date. This is a data format, so it never changes.
-// docs/keys.md specifies it.
+// docs/internals/formats.md specifies it.
 //
 //   "ann@example.org"  ann@example.org      1200   d=1200       a Date  2026-12-22=10.30.00.000Z
 //   "a~b"              a%7Eb                19.99  b=19·99.
