@@ -52,7 +52,7 @@ const CHAPTERS = {
   ),
 };
 /** On these pages, each `ts` block continues the one before. */
-const CONTINUOUS = ["README.md", "docs/collections.md"];
+const CONTINUOUS = ["README.md", "docs/collections.md", "docs/queries.md"];
 /** `console` and `text` show what cannot run here, such as Docker; `json` shows answers. */
 const LANGUAGES = ["sh", "ts", "console", "text", "json"];
 const has = (tool: string): boolean => spawnSync(tool, ["--version"]).error === undefined;

@@ -25,7 +25,7 @@ const ADAPTER_PAGES = [
   "docs/schemas.md",
 ];
 /** In releases with collections, each example of these pages continues the one before. */
-const CONTINUOUS = ["README.md", "docs/collections.md"];
+const CONTINUOUS = ["README.md", "docs/collections.md", "docs/queries.md"];
 
 const PROGRAMS = {
   a1b35d9: `
