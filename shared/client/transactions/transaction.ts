@@ -6,7 +6,7 @@
 // set has been validated.
 import { allSettled } from "../../all-settled.ts";
 import { type ErrorCode, KvError, MAY_HAVE_HAPPENED } from "../../errors.ts";
-import { ATOMIC_CHECKED_KEYS_MAX, SCAN_LIMIT_DEFAULT } from "../../limits.ts";
+import { SCAN_LIMIT_DEFAULT } from "../../limits.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { clearTimeout, setTimeout, within } from "../../process/timers.ts";
 import { givenOf, type KeyChange } from "../../protocol/atomic.ts";
@@ -34,10 +34,9 @@ import type { CloseGate } from "../requests/close-gate.ts";
 import { retryConflicts, CONCURRENT, conflictingKey } from "../requests/retries/retry-conflicts.ts";
 import { unordered } from "../requests/queues/unordered.ts";
 import type { StreamOf } from "../streams/stream.ts";
+import { ReadSet } from "./read-set.ts";
 
 export const RUNS_MAX = 20;
-/** Guesses must not take a commit past its limit, and adapters add checks of their own. */
-const READS_WITH_GUESSES_MAX = ATOMIC_CHECKED_KEYS_MAX / 2;
 /** The read set cannot be validated: too many keys, or a read-only token. */
 const NOT_CHECKABLE: ReadonlySet<ErrorCode> = new Set(["BAD_REQUEST", "TOO_LARGE", "FORBIDDEN"]);
 const COMPARISONS = ["ifVersion", "ifValue", "ifAbsent"] as const;
@@ -72,11 +71,7 @@ export class Transaction {
   /** Of all runs, on the monotonic clock. */
   readonly #deadlineAtMs: number;
   readonly #atomic: Atomic;
-  readonly #read = new Map<string, Promise<Entry | null>>();
-  /** The keys of `#read` that only `guess` has read. */
-  #guessed: Set<string> | undefined;
-  /** The keys of `#read` that were assumed, and not read. */
-  #assumed: Set<string> | undefined;
+  readonly #reads = new ReadSet();
   /** The last change of each key. */
   readonly #written = new Map<string, KeyChange>();
   #ranges: RangeReads | undefined;
@@ -109,23 +104,17 @@ export class Transaction {
 
   /** For collections: a read that is validated only if the commit has capacity for it. */
   static guess(transaction: Transaction, key: string): Promise<Entry | null> {
-    const guessed = (transaction.#guessed ??= new Set());
-    const isGuess = guessed.has(key) || !transaction.#read.has(key);
-    const entry = transaction.get(key);
-    if (isGuess) guessed.add(key);
-    return entry;
+    return transaction.#reads.guess(key, () => transaction.get(key));
   }
 
   /** For collections: stands in for a read. The commit validates it like one. */
   static assume(transaction: Transaction, key: string, entry: Entry | null): void {
-    if (transaction.#read.has(key) || transaction.#written.has(key)) return;
-    transaction.#read.set(key, Promise.resolve(entry));
-    (transaction.#assumed ??= new Set()).add(key);
+    if (!transaction.#written.has(key)) transaction.#reads.assume(key, entry);
   }
 
   /** Whether the commit has failed because of what the run has assumed. */
   static wasMisled(transaction: Transaction, error: unknown): boolean {
-    return transaction.#assumed?.has(conflictingKey(error) ?? "") === true;
+    return transaction.#reads.isAssumed(conflictingKey(error) ?? "");
   }
 
   /** For collections: reads within its limits, which miss its writes and are not validated. */
@@ -146,7 +135,7 @@ export class Transaction {
 
   /** For collections: the commit does not validate this read. */
   static dropRead(transaction: Transaction, key: string): void {
-    transaction.#read.delete(key);
+    transaction.#reads.drop(key);
   }
 
   /**
@@ -159,10 +148,7 @@ export class Transaction {
     const change = this.#written.get(key);
     if (change) return bufferedEntry(change, Atomic.clientOf(this.#atomic));
     // At level `one`, every run might read the same stale value.
-    const known = this.#read.get(key) ?? this.#store.get(key, { ...this.#limits, consistency: "quorum" });
-    this.#read.set(key, known);
-    this.#guessed?.delete(key);
-    return await known;
+    return await this.#reads.read(key, () => this.#store.get(key, { ...this.#limits, consistency: "quorum" }));
   }
 
   async #getAfterCommit(key: string): Promise<Entry | null> {
@@ -210,8 +196,7 @@ export class Transaction {
   /** A `get` that needs no request. */
   #entryIn({ stored }: OwnPage, key: string): Promise<Entry | null> {
     const entry = stored.get(key);
-    if (entry && !this.#read.has(key) && !this.#written.has(key)) this.#read.set(key, Promise.resolve(entry));
-    return this.get(key);
+    return entry && !this.#written.has(key) ? this.#reads.read(key, () => Promise.resolve(entry)) : this.get(key);
   }
 
   /**
@@ -310,19 +295,20 @@ export class Transaction {
    * @throws KvError CONDITION_FAILED if a key that was read has changed
    */
   async #send(hasFailed: boolean): Promise<Committed | undefined> {
-    for (const key of this.#guessed ?? []) if (this.#read.size > READS_WITH_GUESSES_MAX) this.#read.delete(key);
+    this.#reads.dropExcessGuesses();
     const reads = await this.#readsEnded();
     const failure = reads.find((read) => read.status === "rejected");
     // A single get is always consistent. And if a read has failed, so has the function.
     if (hasFailed && (failure || (reads.length < 2 && !this.#ranges))) return undefined;
     if (failure) throw failure.reason;
     const atomic = hasFailed ? this.#store.atomic() : this.#atomic;
-    for (const [key, entry] of this.#read) atomic.check(key, await entry);
+    for (const [key, entry] of this.#reads.byKey) atomic.check(key, await entry);
     // After a failure, late writes are discarded like the others.
     this.#isSealed ||= !hasFailed;
-    if (this.#read.size === 0 && !this.#ranges && this.#written.size === 0 && !this.#hasMessages) return undefined;
+    if (this.#reads.byKey.size === 0 && !this.#ranges && this.#written.size === 0 && !this.#hasMessages)
+      return undefined;
     try {
-      if (this.#ranges) Atomic.checkRanges(atomic, this.#ranges.checksBeside(this.#read.size)); // R1
+      if (this.#ranges) Atomic.checkRanges(atomic, this.#ranges.checksBeside(this.#reads.byKey.size)); // R1
       return await (this.#hasMessages && !hasFailed ? this.#commitMessages() : atomic.commit(this.#limits));
     } catch (error) {
       if (hasFailed && error instanceof KvError && NOT_CHECKABLE.has(error.code)) return undefined;
@@ -331,7 +317,7 @@ export class Transaction {
   }
 
   #readsEnded(): Promise<PromiseSettledResult<unknown>[]> {
-    return allSettled<unknown>([...this.#read.values(), ...(this.#ranges?.pages ?? [])]);
+    return allSettled<unknown>([...this.#reads.byKey.values(), ...(this.#ranges?.pages ?? [])]);
   }
 
   /** A commit with messages has several requests, and its `timeoutMs` applies to each. */
@@ -366,7 +352,7 @@ export class Transaction {
    */
   static async readAgain(transaction: Transaction): Promise<void> {
     const again = new Transaction(transaction.#store, transaction.#options, transaction.#deadlineAtMs);
-    for (const [key, entry] of transaction.#read)
+    for (const [key, entry] of transaction.#reads.byKey)
       if ((await entry)?.version !== (await again.get(key))?.version)
         throw new KvError("CONDITION_FAILED", `"${key}" has changed`, { key });
   }

@@ -2,7 +2,7 @@
 import type { Table } from "../row.ts";
 
 export const RANGES: Table = {
-  "shared/client/transactions/transaction.ts": [["R1", "this.#ranges.checksBeside(this.#read.size)", "[]"]],
+  "shared/client/transactions/transaction.ts": [["R1", "this.#ranges.checksBeside(this.#reads.byKey.size)", "[]"]],
   "coordinator/core/transactions/transaction.ts": [
     ["R2-retry", "stale && <<!isRetry(this.operation)>>", "true"],
     ["R3-intent", "isDirect = <<!this.#ranges>>", "true"],
