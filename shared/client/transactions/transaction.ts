@@ -65,6 +65,22 @@ export function continuing(client: Store, gate: CloseGate): Store {
 
 type Work<Result> = (transaction: Transaction) => Promise<Result> | Result;
 
+/**
+ * running → committing → sealed, or running → aborted.
+ *
+ * - `committing`: the commit waits for the last reads, and still takes writes.
+ * - `sealed`: the commit has its final changes.
+ * - `aborted`: the function has thrown or is too late. Its further writes are discarded, too.
+ */
+type State =
+  | { readonly name: "running" | "aborted" }
+  | {
+      readonly name: "committing" | "sealed";
+      readonly commit: Promise<Committed | undefined>;
+      /** What has started the commit. */
+      readonly by: "return" | "tx.commit";
+    };
+
 export class Transaction {
   readonly #store: Store;
   readonly #options: CommitOptions;
@@ -76,13 +92,7 @@ export class Transaction {
   readonly #written = new Map<string, KeyChange>();
   #ranges: RangeReads | undefined;
   #hasMessages = false;
-  /** The commit has its final changes. */
-  #isSealed = false;
-  /** The function has ended, or has outlasted the deadline. */
-  #isOver = false;
-  #commit: Promise<Committed | undefined> | undefined;
-  /** The function itself has called `commit`. */
-  #commitsEarly = false;
+  #state: State = { name: "running" };
 
   /** Use `kv.transaction`. */
   constructor(store: Store, options: CommitOptions, deadlineAtMs = Infinity) {
@@ -144,15 +154,16 @@ export class Transaction {
    * @throws KvError BAD_REQUEST after an increment of the key, a condition or `keepTtl`
    */
   async get(key: string): Promise<Entry | null> {
-    if (this.#commitsEarly && this.#isSealed) return await this.#getAfterCommit(key);
+    const state = this.#state;
+    if (state.name === "sealed" && state.by === "tx.commit") return await this.#getAfter(state.commit, key);
     const change = this.#written.get(key);
     if (change) return bufferedEntry(change, Atomic.clientOf(this.#atomic));
     // At level `one`, every run might read the same stale value.
     return await this.#reads.read(key, () => this.#store.get(key, { ...this.#limits, consistency: "quorum" }));
   }
 
-  async #getAfterCommit(key: string): Promise<Entry | null> {
-    await this.#commit;
+  async #getAfter(commit: Promise<unknown>, key: string): Promise<Entry | null> {
+    await commit;
     return await this.#store.get(key, { ...this.#options, consistency: "quorum" });
   }
 
@@ -263,14 +274,14 @@ export class Transaction {
    * @deprecated Return from the function instead: `kv.transaction` then commits.
    */
   commit(hasFailed = false): Promise<Committed | undefined> {
-    if (this.#commit) return this.#commit;
-    if (this.#isOver) return rejected(hasEnded());
+    if ("commit" in this.#state) return this.#state.commit;
+    if (this.#state.name === "aborted") return rejected(hasEnded());
     if (hasFailed) return this.#send(true);
-    this.#commitsEarly = true;
     endTracking(this);
-    this.#commit = this.#send(false);
-    this.#commit.catch(() => {}); // `run` reports it, also if the function does not await it
-    return this.#commit;
+    const commit = this.#send(false);
+    this.#state = { name: "committing", commit, by: "tx.commit" };
+    commit.catch(() => {}); // `run` reports it, also if the function does not await it
+    return commit;
   }
 
   /**
@@ -282,11 +293,16 @@ export class Transaction {
     let ended: PromiseSettledResult<Result> | undefined;
     const running = allSettled([(async () => await work(tx))()]).then(([result]) => (ended = result));
     await (tx.#deadlineAtMs === Infinity ? running : within(running, tx.#deadlineAtMs - monotonicMs()));
-    tx.#isOver = true;
     endTracking(tx);
-    if (tx.#commit) return await tx.#commit.then(() => running);
+    if (tx.#state.name === "running" && ended?.status === "fulfilled")
+      tx.#state = { name: "committing", commit: tx.#send(false), by: "return" };
+    if ("commit" in tx.#state) {
+      await tx.#state.commit;
+      return await running;
+    }
+    tx.#state = { name: "aborted" };
     if (!ended) throw await tx.#errorAtDeadline();
-    await (ended.status === "rejected" ? tx.#send(true) : (tx.#commit = tx.#send(false)));
+    await tx.#send(true);
     return ended;
   }
 
@@ -303,8 +319,7 @@ export class Transaction {
     if (failure) throw failure.reason;
     const atomic = hasFailed ? this.#store.atomic() : this.#atomic;
     for (const [key, entry] of this.#reads.byKey) atomic.check(key, await entry);
-    // After a failure, late writes are discarded like the others.
-    this.#isSealed ||= !hasFailed;
+    if (!hasFailed && this.#state.name === "committing") this.#state = { ...this.#state, name: "sealed" };
     if (this.#reads.byKey.size === 0 && !this.#ranges && this.#written.size === 0 && !this.#hasMessages)
       return undefined;
     try {
@@ -372,8 +387,8 @@ export class Transaction {
 
   /** @throws KvError BAD_REQUEST or PARTIAL if a write could not be part of the commit */
   static checkIsOpen(transaction: Transaction): void {
-    if (!transaction.#isSealed) return;
-    if (!transaction.#commitsEarly) throw hasEnded();
+    if (transaction.#state.name !== "sealed") return;
+    if (transaction.#state.by === "return") throw hasEnded();
     // This error may become that of the whole transaction, which has not failed.
     throw new KvError("PARTIAL", "tx.commit() has ended the transaction without this write: remove that call");
   }
