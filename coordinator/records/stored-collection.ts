@@ -27,7 +27,7 @@ import { textOf } from "../../shared/client/collections/store/views.ts";
 import { firstEntries } from "../../shared/client/collections/store/walk.ts";
 import type { CommitOptions } from "../../shared/client/values/options.ts";
 import type { StandardSchema } from "../../shared/client/values/schema.ts";
-import { badRequest, isDamaged, KvError } from "../../shared/errors.ts";
+import { badRequest, damageInScan, KvError } from "../../shared/errors.ts";
 import { type Fields, fieldsIn, isObject, jsonIn } from "../../shared/json.ts";
 import { LIST_LIMIT_DEFAULT, SCAN_LIMIT_MAX } from "../../shared/limits.ts";
 import { quotedKey } from "../../shared/text.ts";
@@ -302,9 +302,9 @@ export class StoredCollection {
       const page = await this.#client.scanPage({ prefix, cursor, pageKeys, values: true, ...this.limits });
       return { items: page.entries.flatMap((entry) => validIn(entry.key, textOf(entry))), next: page.cursor };
     } catch (error) {
-      const { key, cursor: next } = isDamaged(error) ? error.details : {};
-      if (typeof key !== "string" || typeof next !== "string") throw error;
-      return { items: validIn(key, ""), next };
+      const damage = damageInScan(error);
+      if (!damage) throw error;
+      return { items: validIn(damage.key, ""), next: damage.cursor };
     }
   }
 }

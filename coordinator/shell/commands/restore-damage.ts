@@ -1,6 +1,6 @@
 // Lets a restore read and write a store with damaged keys. Such a key has lost its value, so it
 // counts as absent, and is replaced or deleted without a read.
-import { isDamaged, KvError } from "../../../shared/errors.ts";
+import { damageInScan, isDamaged, KvError } from "../../../shared/errors.ts";
 import { SCAN_LIMIT_MAX } from "../../../shared/limits.ts";
 import type { ScanAnswer } from "../../../shared/protocol/client-messages.ts";
 import type { ShellContext } from "../command.ts";
@@ -32,8 +32,8 @@ export async function* pagesPastDamage(context: ShellContext, prefix: string, va
 
 function damagedPage(error: unknown): Page {
   if (!isDamaged(error)) throw error;
-  const { key, cursor } = error.details;
-  if (typeof key === "string" && typeof cursor === "string") return { keys: [key], cursor, isDamaged: true };
+  const damage = damageInScan(error);
+  if (damage) return { keys: [damage.key], cursor: damage.cursor, isDamaged: true };
   const next =
     "run `./runtime verify` and follow its advice, or make a new store with `./runtime restore <folder> --into <directory>`";
   throw new KvError("DAMAGED", `the keys cannot be listed, because the disk has damaged them; ${next}`, error.details);

@@ -1,6 +1,6 @@
 // Visits the keys of a collection, a page at a time, so that upkeep needs bounded memory. Each step
 // is idempotent, and is repeated after a conflict or a failover.
-import { isDamaged, KvError } from "../../../errors.ts";
+import { damageInScan, KvError } from "../../../errors.ts";
 import { backoffMs } from "../../waits/deadline.ts";
 import type { Entry } from "../../values/entry.ts";
 import type { CommitOptions, ScanOptions } from "../../values/options.ts";
@@ -62,9 +62,9 @@ export async function walk(store: Store, options: UpkeepOptions, plan: Walk): Pr
 
 /** A damaged key is visited like any other, so it only fails a visit that needs its value. */
 function pageOfDamage(error: unknown): ScanPage {
-  const { key, cursor } = isDamaged(error) ? error.details : {};
-  if (typeof key !== "string" || typeof cursor !== "string") throw error;
-  return { keys: [key], entries: [], cursor };
+  const damage = damageInScan(error);
+  if (!damage) throw error;
+  return { keys: [damage.key], entries: [], cursor: damage.cursor };
 }
 
 /** After an error, it starts no further visit, and waits for the running ones. */
