@@ -4,13 +4,14 @@
 // edited fields are compared and written, so that a record with a busy counter can be corrected.
 
 import type { KvClient } from "../../../../shared/client/client.ts";
+import { recordsCommand } from "../../../../shared/client/collections/model/records-command.ts";
 import { isSameJson, ownField } from "../../../../shared/client/collections/values/trees.ts";
 import { textOf } from "../../../../shared/client/collections/store/views.ts";
 import type { CommitOptions } from "../../../../shared/client/values/options.ts";
 import { badRequest, KvError } from "../../../../shared/errors.ts";
 import { type Fields, fieldsIn } from "../../../../shared/json.ts";
 import { withProgramNames } from "../../../../shared/process/command-line.ts";
-import { quotedKey, shellWord } from "../../../../shared/text.ts";
+import { quotedKey } from "../../../../shared/text.ts";
 import { cascadeWarning } from "../../../records/cascades.ts";
 import { changeText, riskyChanges } from "../../../records/json-types.ts";
 import { type CollectionKey, collectionKeyOf } from "../../../records/keys.ts";
@@ -56,8 +57,7 @@ export async function describeKey(kv: KvClient, key: string, limits: CommitOptio
 }
 
 function repairCommand({ prefix, name }: CollectionKey): string {
-  const command = `${withProgramNames("./runtime")} records ${shellWord(name)} repair`;
-  return prefix === "" ? command : `${command} --prefix ${shellWord(prefix)}`;
+  return `${withProgramNames("./runtime")} ${recordsCommand({ prefix, name }, "repair")}`;
 }
 
 /** @throws KvError CONDITION_FAILED for a duplicate, BAD_REQUEST, NOT_FOUND */

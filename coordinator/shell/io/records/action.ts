@@ -1,6 +1,7 @@
 // What each action of `records` gets, and the commands that its messages name.
+import { recordsCommand } from "../../../../shared/client/collections/model/records-command.ts";
 import { KvError } from "../../../../shared/errors.ts";
-import { escaped, shellWord } from "../../../../shared/text.ts";
+import { escaped } from "../../../../shared/text.ts";
 import type { StoredCollection } from "../../../records/stored-collection.ts";
 import type { Arguments, ShellContext } from "../../command.ts";
 
@@ -19,10 +20,9 @@ export interface Action {
   readonly args: Arguments;
 }
 
-/** In backticks. Ids come from an application's users, so each word is safe in a POSIX shell. */
-export function commandFor({ name, prefix, tenant }: Target, ...words: readonly string[]): string {
-  const options = [...(prefix ? ["--prefix", prefix] : []), ...(tenant === undefined ? [] : ["--tenant", tenant])];
-  return escaped(`\`./runtime records ${[name, ...words, ...options].map(shellWord).join(" ")}\``);
+/** In backticks. */
+export function commandFor(target: Target, ...words: readonly string[]): string {
+  return escaped(`\`./runtime ${recordsCommand(target, ...words)}\``);
 }
 
 /** The command that finds what this one finds invalid. */

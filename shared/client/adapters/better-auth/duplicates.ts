@@ -1,6 +1,6 @@
 // Rewords the refusal of a duplicate for its two readers: Better Auth, and the operator.
 import { KvError } from "../../../errors.ts";
-import { shellWord } from "../../../text.ts";
+import { recordsCommand } from "../../collections/model/records-command.ts";
 import type { Model } from "./schema.ts";
 
 /**
@@ -21,7 +21,7 @@ export function explainDuplicate(model: Model, prefix: string, error: unknown): 
 }
 
 function leftoverText(collection: string, index: string, prefix: string): string {
-  const words = [collection, "drop-index", index, ...(prefix === "" ? [] : ["--prefix", prefix])];
+  const command = recordsCommand({ name: collection, prefix }, "drop-index", index);
   const problem = `another record of "${collection}" has the same ${index}, which is unique in another deploy`;
-  return `${problem}; nothing was changed. If that deploy has ended, run \`holdfast records ${words.map(shellWord).join(" ")}\``;
+  return `${problem}; nothing was changed. If that deploy has ended, run \`holdfast ${command}\``;
 }

@@ -5,6 +5,7 @@ import { quotedKey, shellWord } from "../../../text.ts";
 import type { ClientInternals } from "../../requests/client-internals.ts";
 import type { Declaration } from "../model/declaration.ts";
 import { parseKey, rootOf, tenantOf } from "../model/format.ts";
+import { recordsCommand } from "../model/records-command.ts";
 
 /** Other keys keep their part of the transactions that a damaged record has lost. */
 export const HALF_TRANSACTION =
@@ -23,9 +24,7 @@ export function withDamageAdvice({ declaration: { name }, internals: { prefix } 
   const at = parseKey(root, String(error.details["key"]));
   if (!at) return error;
   const tenant = tenantOf(root, at.scope);
-  const flags = [...(prefix === "" ? [] : ["--prefix", prefix]), ...(tenant === undefined ? [] : ["--tenant", tenant])];
-  const records = (...words: string[]): string =>
-    `\`holdfast records ${[name, ...words, ...flags].map(shellWord).join(" ")}\``;
+  const records = (...words: string[]): string => `\`holdfast ${recordsCommand({ name, prefix, tenant }, ...words)}\``;
   const damaged = `of ${quotedKey(name)} is damaged on disk`;
   if (!("id" in at))
     return new KvError(error.code, `an index entry ${damaged}: run ${records("repair")}`, error.details);
