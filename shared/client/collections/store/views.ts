@@ -14,6 +14,7 @@ import { mismatchOf } from "../../requests/client-internals.ts";
 import { Entry } from "../../values/entry.ts";
 import type { CommitOptions, OperationOptions } from "../../values/options.ts";
 import { Transaction } from "../../transactions/transaction.ts";
+import { Sequence } from "../../waits/sequence.ts";
 import { untracked } from "../../warnings/forgotten-tx.ts";
 import type { Client } from "./client.ts";
 
@@ -96,8 +97,7 @@ export class TransactionView implements QueryView {
   /** How many keys the commit may change. */
   keysMax: number = ATOMIC_KEYS_MAX;
   readonly #tx: Transaction;
-  #lastCall: Promise<unknown> | undefined;
-  #calls = 0;
+  readonly #calls = new Sequence();
   /** At least the size of all changes so far, including those of the same key. */
   #bytes = 0;
 
@@ -121,17 +121,15 @@ export class TransactionView implements QueryView {
     const view = new TransactionView(tx, takeCopy());
     this.#ofCallers.set(tx, view);
     Atomic.require(atomic, async () => {
-      if (view.#calls > 0) throw badRequest("a call of a collection is still running: await it; nothing was changed");
+      if (!view.#calls.isIdle)
+        throw badRequest("a call of a collection is still running: await it; nothing was changed");
     });
     return view;
   }
 
   /** Calls take turns (I2), or two concurrent inserts would both find a unique value free. */
   inTurn<Result>(call: (view: TransactionView) => Promise<Result>): Promise<Result> {
-    const run = (): Promise<Result> => call(this).finally(() => this.#calls--);
-    const result = this.#calls++ > 0 && this.#lastCall ? this.#lastCall.then(run, run) : run();
-    this.#lastCall = result;
-    return result;
+    return this.#calls.run(() => call(this));
   }
 
   get probes(): readonly QueryView[] {
