@@ -1,5 +1,6 @@
 // Compares the types of JSON values. Without the application's schema, the stored records are the
 // only evidence of what it accepts, and one wrong type fails each page that has the record.
+import { SIGNED_YEAR, STORED_DATE } from "../../shared/client/collections/values/dates.ts";
 import { ownField } from "../../shared/client/collections/values/trees.ts";
 import { type Fields, isObject } from "../../shared/json.ts";
 
@@ -13,11 +14,15 @@ export interface RiskyChange {
   readonly to: JsonType | "removed";
 }
 
-const STORED_DATE = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$/;
 const CHANGES_MAX = 20;
 
+/** A year beyond 9999 is rather a time in the wrong unit. */
+function isDate(text: string): boolean {
+  return STORED_DATE.test(text) && !SIGNED_YEAR.test(text) && new Date(text).toJSON() === text;
+}
+
 export function typeOf(value: unknown): JsonType {
-  if (typeof value === "string") return STORED_DATE.test(value) && new Date(value).toJSON() === value ? "date" : "text";
+  if (typeof value === "string") return isDate(value) ? "date" : "text";
   if (typeof value === "number") return "number";
   if (typeof value === "boolean") return "boolean";
   if (value === null) return "null";

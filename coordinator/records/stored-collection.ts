@@ -26,7 +26,7 @@ import { checkLosses, checkReplacement } from "../../shared/client/collections/v
 import { textOf } from "../../shared/client/collections/store/views.ts";
 import { firstEntries } from "../../shared/client/collections/store/walk.ts";
 import type { CommitOptions } from "../../shared/client/values/options.ts";
-import type { StandardSchema } from "../../shared/client/values/schema.ts";
+import { ANY_VALUE, type StandardSchema } from "../../shared/client/values/schema.ts";
 import { badRequest, damageInScan, KvError } from "../../shared/errors.ts";
 import { type Fields, fieldsIn, isObject, jsonIn } from "../../shared/json.ts";
 import { LIST_LIMIT_DEFAULT, SCAN_LIMIT_MAX } from "../../shared/limits.ts";
@@ -78,8 +78,6 @@ export interface RecordText {
   readonly expiresAt: Date | undefined;
 }
 
-const ANYTHING: StandardSchema = { "~standard": { version: 1, validate: (value) => ({ value }) } };
-
 /**
  * @param options Its `timeoutMs` and `signal` also apply to the methods.
  * @returns undefined if no definition is stored
@@ -124,14 +122,14 @@ export class StoredCollection {
     this.#onInvalid = onInvalid;
     const [unique, sorted] = [this.indexes.filter((one) => one.unique), this.indexes.filter((one) => !one.unique)];
     const whole = client.collection(name, {
-      schema: schema ?? ANYTHING,
+      schema: schema ?? ANY_VALUE,
       version: definition.minVersion,
       unique: Object.fromEntries(unique.map((index) => [index.name, index.by])),
       indexes: Object.fromEntries(sorted.map((index) => [index.name, { by: index.by, sort: index.sort }])),
       onInvalid: ({ details }: KvError) => onInvalid?.(String(details["id"])),
     } as never);
     this.records = (tenant === undefined ? whole : whole.tenant(tenant)) as unknown as Records;
-    this.#store = new Store(client, declarationOf(name, { schema: ANYTHING, version: definition.minVersion }));
+    this.#store = new Store(client, declarationOf(name, { schema: ANY_VALUE, version: definition.minVersion }));
     this.conflicts = new Conflicts(this.#store, this.#scope, definition.indexes);
   }
 

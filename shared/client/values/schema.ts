@@ -86,3 +86,6 @@ function cut(text: string): string {
   if (text.length <= SCHEMA_ISSUE_CHARS_MAX) return text;
   return `${text.slice(0, SCHEMA_ISSUE_CHARS_MAX - 1).replace(/[\ud800-\udbff]$/, "")}…`;
 }
+
+/** Accepts every value as it is. */
+export const ANY_VALUE: StandardSchema = { "~standard": { version: 1, validate: (value) => ({ value }) } };
