@@ -13,11 +13,11 @@ import { recordedPid } from "../../../shared/process/data-lock.ts";
 import type { FileLayer } from "../../../storage-node/engine/wal/files.ts";
 import { StoreDirectory } from "../directory.ts";
 import type { Home } from "../home.ts";
-import { Store } from "../store.ts";
+import { EmbeddedStore } from "../store.ts";
 import { onNaturalEnd } from "./natural-end.ts";
 
 export type HeldStore = Pick<
-  Store,
+  EmbeddedStore,
   | "cluster"
   | "failed"
   | "failure"
@@ -71,7 +71,7 @@ export function sharedDirectory(directory: string, files?: FileLayer): SharedDir
         locked();
         return home;
       };
-      return Store.open(directory, { claim, files, isShared: true, isTakeover });
+      return EmbeddedStore.open(directory, { claim, files, isShared: true, isTakeover });
     },
     onNaturalEnd,
   };

@@ -1,7 +1,7 @@
 // A guest's page comes with its records (Q6). The holder's own lists are the oracle.
 import fc from "fast-check";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { ScanQueue } from "../../../coordinator/core/requests/scans.ts";
+import { LeaderScans } from "../../../coordinator/core/requests/scans.ts";
 import { sharedDirectory } from "../../../coordinator/embedded/sharing/shared-directory.ts";
 import { anyOf, type KvClient } from "../../../shared/client/client.ts";
 import { createCollection } from "../../../shared/client/collections/collection.ts";
@@ -78,9 +78,9 @@ test("records that would make the answer too long with their JSON escapes need a
 
 test("a guest gets the records itself if an older holder ignores its fields", async () => {
   await fill(2);
-  const pages = vi.spyOn(ScanQueue.prototype, "page");
+  const pages = vi.spyOn(LeaderScans.prototype, "page");
   pages.mockImplementationOnce((leader, line, { follow: _follow, guard: _guard, ...request }, metrics) =>
-    new ScanQueue().page(leader, line, request, metrics),
+    new LeaderScans().page(leader, line, request, metrics),
   );
   expect(await requestsOfPage()).toEqual(["scan", "get", "get", "get"]);
 });

@@ -1,6 +1,6 @@
 // Sorted scans and counts of `open` call the node's core, and ask the leader at any doubt (Q4).
 import { expect, test, vi } from "vitest";
-import { ScanQueue } from "../../../coordinator/core/requests/scans.ts";
+import { LeaderScans } from "../../../coordinator/core/requests/scans.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import { BulkRunner } from "../../../shared/client/requests/bulk/bulk.ts";
 import { EMPTY_DIGEST } from "../../../shared/model/hash.ts";
@@ -23,7 +23,7 @@ async function filled(keys = KEYS): Promise<KvClient> {
 
 test("scans, counts and a short getMany send no request, and the leader has the same pages", async () => {
   const kv = await filled();
-  const [pages, bulks] = [vi.spyOn(ScanQueue.prototype, "page"), vi.spyOn(BulkRunner.prototype, "run")];
+  const [pages, bulks] = [vi.spyOn(LeaderScans.prototype, "page"), vi.spyOn(BulkRunner.prototype, "run")];
   expect(await toArray(kv.scan({ prefix }))).toEqual(KEYS);
   expect(await kv.count({ prefix })).toEqual({ count: KEYS.length });
   expect(await kv.getMany(["list~007", "absent"])).toMatchObject([{ value: { key: "list~007" } }, { value: null }]);

@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 import { diskIsFull, StoreDirectory } from "../../../coordinator/embedded/directory.ts";
 import { ExclusiveAccess } from "../../../coordinator/embedded/exclusive-access.ts";
 import { sharedDirectory } from "../../../coordinator/embedded/sharing/shared-directory.ts";
-import { Store } from "../../../coordinator/embedded/store.ts";
+import { EmbeddedStore } from "../../../coordinator/embedded/store.ts";
 import { Clients } from "../../../coordinator/embedded/stores.ts";
 import { lockDataDirectory } from "../../../shared/process/data-lock.ts";
 import { soon } from "../../support/polling.ts";
@@ -57,7 +57,7 @@ test("concurrent calls without `shared` wait for the lock together, too", async 
   let waitedMs = 0;
   const access = new ExclusiveAccess(data, (waitMs) => {
     waitedMs += waitMs;
-    return Store.open(data, { claim: () => StoreDirectory.claim(data, waitMs) });
+    return EmbeddedStore.open(data, { claim: () => StoreDirectory.claim(data, waitMs) });
   });
   const clients = new Clients(data, access, () => {});
   const calls = Array.from({ length: 5 }, () => clients.attach({ timeoutMs: 100 }));

@@ -3,7 +3,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import type { KvClient } from "../../../../../shared/client/client.ts";
 import { SCANS_WAITING_MAX } from "../../../../../shared/limits.ts";
 import { startCluster } from "../../../../support/test-cluster.ts";
-import { ScanQueue } from "../../../../../coordinator/core/requests/scans.ts";
+import { LeaderScans } from "../../../../../coordinator/core/requests/scans.ts";
 
 function times<Result>(length: number, call: () => Promise<Result>): Promise<Result[]> {
   return Promise.all(Array.from({ length }, call));
@@ -17,7 +17,7 @@ test.for([1, 16])("the leader answers four times the scans that it can queue, fr
     const [page, counted] = await Promise.all([kv.scanPage({ prefix: "feed~" }), kv.count({ prefix: "feed~" })]);
     return page.keys.length + counted.count;
   };
-  const asked = vi.spyOn(ScanQueue.prototype, "page");
+  const asked = vi.spyOn(LeaderScans.prototype, "page");
   onTestFinished(() => asked.mockRestore());
   const found = await Promise.all(clients.map((kv) => times((2 * SCANS_WAITING_MAX) / count, () => read(kv))));
   expect(new Set(found.flat())).toEqual(new Set([2]));
