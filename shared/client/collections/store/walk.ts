@@ -109,9 +109,28 @@ export function locate({ root }: Store, at: RecordKey | EntryKey): { key: string
   return { key: at.key, ...(tenant !== undefined && { tenant }), ...("id" in at && { id: at.id }) };
 }
 
-export function patiently<Result>({ signal }: CommitOptions, step: () => Promise<Result>): Promise<Result> {
-  const shouldRetry = (error: unknown): boolean => isRetryable(error) && error.code !== "NOT_READY";
-  return retryTransient(() => untracked(step), { pauseMs: backoffMs, attemptsMax: ATTEMPTS_MAX, signal, shouldRetry });
+/** After an attempt with an unknown outcome, the failure of a later one is not that of the step. */
+export async function patiently<Result>({ signal }: CommitOptions, step: () => Promise<Result>): Promise<Result> {
+  let doubt: KvError | undefined;
+  try {
+    return await retryTransient(() => untracked(step), {
+      pauseMs: backoffMs,
+      attemptsMax: ATTEMPTS_MAX,
+      signal,
+      shouldRetry: (error) => isRetryable(error) && error.code !== "NOT_READY",
+      onRetry(error) {
+        if (error instanceof KvError && error.outcome === "unknown") doubt = error;
+      },
+    });
+  } catch (error) {
+    const seemsFailed = error instanceof KvError && error.outcome === "failed" && !isAboutRecord(error);
+    throw seemsFailed && doubt ? withDetails(doubt, error.details) : error;
+  }
+}
+
+/** Such an error says what to mend, whatever an earlier attempt has done. */
+function isAboutRecord({ code, details }: KvError): boolean {
+  return code === "CONDITION_FAILED" ? "index" in details : ["INVALID_VALUE", "TOO_LARGE", "DAMAGED"].includes(code);
 }
 
 export function optimistically<Result>({ signal }: CommitOptions, run: () => Promise<Result>): Promise<Result> {

@@ -11,7 +11,7 @@ import { indexPage } from "./build-batches.ts";
 import type { Seen } from "../store/definition.ts";
 import { warnOfDrops, warnOfNewSchema } from "./drift.ts";
 import { type Definition, definitionKey, progressKey, type RecordKey, recordPrefix } from "../model/format.ts";
-import { decode, encode, withDetails } from "../values/record-codec.ts";
+import { decode, encode } from "../values/record-codec.ts";
 import type { Store } from "../store/store.ts";
 import type { UpkeepOptions } from "../model/types.ts";
 import { PlainView } from "../store/views.ts";
@@ -157,21 +157,13 @@ export async function rewrite(store: Store, options: UpkeepOptions): Promise<voi
 
 export async function clear(store: Store, scope: string, options: UpkeepOptions): Promise<void> {
   let deleted = 0;
-  /** A delete whose answer was lost counts, whatever its retry ends with. */
-  let doubt: KvError | undefined;
   const onRecord = async (at: RecordKey): Promise<void> => {
-    try {
-      await writeRecord(store, at, options, () => undefined);
-      deleted++;
-    } catch (error) {
-      if (error instanceof KvError && error.outcome === "unknown") doubt = error;
-      throw error;
-    }
+    await writeRecord(store, at, options, () => undefined);
+    deleted++;
   };
   try {
     await walk(store, options, { prefix: recordPrefix(scope), onRecord });
   } catch (error) {
-    const seemsFailed = deleted === 0 && error instanceof KvError && error.outcome === "failed";
-    throw seemsFailed && doubt ? withDetails(doubt, error.details) : partlyDeleted("clear", error, deleted);
+    throw partlyDeleted("clear", error, deleted);
   }
 }

@@ -114,3 +114,9 @@ test("clear has not failed if a delete's answer was lost, and its retry is refus
   await expect(users.clear()).rejects.toMatchObject({ outcome: "unknown" });
   expect(await users.get("a")).toBeNull();
 });
+
+test("prepare has not failed if its commit has timed out, and the retry is refused", async () => {
+  const { users } = await counting("TIMEOUT", "FORBIDDEN");
+  await kv.delete("users:definition~01");
+  await expect(users.prepare()).rejects.toMatchObject({ outcome: "unknown" });
+});
