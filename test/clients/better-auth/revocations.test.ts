@@ -157,7 +157,7 @@ describe.skipIf(!HAS_PACKAGES)("against a session in another process", () => {
     await REVOCATIONS[revocation]!(victim);
   });
 
-  test("a ban wins against a user with the largest image", async () => {
+  test("a user can fill a whole value: its ban is then refused, and its delete wins", async () => {
     const victim = await newVictim();
     const where = whereOf({ id: victim.id });
     let length = 1024 * 1024 - 2_048;
@@ -166,7 +166,10 @@ describe.skipIf(!HAS_PACKAGES)("against a session in another process", () => {
         () => (length += step),
         (error: unknown) => expect(error).toMatchObject({ code: "TOO_LARGE" }),
       );
-    await REVOCATIONS["a ban"]!(victim);
+    expect(length).toBeGreaterThan(1024 * 1024 - 1_024);
+    await expect(REVOCATIONS["a ban"]!(victim)).rejects.toMatchObject({ code: "TOO_LARGE" });
+    await app.call("removeUser", { headers: root.headers, body: { userId: victim.id } });
+    expect(await app.userOf(victim.stolen)).toBeUndefined();
   });
 
   test("check finds nothing afterwards", async () => {

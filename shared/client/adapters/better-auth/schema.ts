@@ -37,8 +37,6 @@ export interface Model {
   readonly children: readonly ForeignKey[];
   /** Only an owner may delete an organization, so one has to outlast an interrupted delete. */
   readonly isOwner: (record: Fields) => boolean;
-  /** The admin plugin's `banned`, in the model of users. */
-  readonly banField: string | undefined;
 }
 
 interface Wanted {
@@ -79,7 +77,6 @@ export function modelsOf(schema: Schema, options: AuthOptions): Model[] {
       parents: keys.filter(({ child }) => child === name),
       children: keys.filter(({ parent }) => parent === name),
       isOwner: (record) => key === "member" && rolesOf(record).includes(ownerRole),
-      banField: key === "user" && "banned" in model.fields ? storedName(model, "banned") : undefined,
     };
   });
 }
