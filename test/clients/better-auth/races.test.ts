@@ -63,6 +63,14 @@ describe.skipIf(!HAS_PACKAGES)("of 20 concurrent", () => {
     expect(await app.count("session")).toBe(1);
   });
 
+  test("organizations with one slug, one is created", async () => {
+    const app = await Application.start(kv);
+    const { headers } = await app.signUp("ann");
+    const body = { name: "Shop", slug: "shop" };
+    await times(20, () => app.call("createOrganization", { headers, body }).catch(() => {}));
+    expect([await app.count("organization"), await app.count("member")]).toEqual([1, 1]);
+  });
+
   test("increments, as many pass as their guard allows, also within a transaction", async () => {
     const apps = await times(2, () => Application.start(kv, { rateLimit: { storage: "database" } }));
     await apps[0]!.create("rateLimit", { key: "ann", count: 0 });

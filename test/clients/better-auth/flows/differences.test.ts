@@ -39,6 +39,7 @@ const DIFFERENCES: readonly [name: string, probe: Probe, onSqlite: unknown, onHo
   ["a search with a wildcard", matches({}, { field: "name", operator: "contains", value: "a_n" }), 1, 0],
   ["case beyond ASCII", matches({ name: "É" }, { field: "name", value: "é", mode: "insensitive" }), 0, 1],
   ["text against a number", matches({ age: "many" }, { field: "age", operator: "gt", value: 5 }), 1, 0],
+  ["2 in a field for booleans", matches({ emailVerified: 2 }, { field: "emailVerified", value: false }), 0, 1],
   ["a required field without a value", stored("name", null), "refused", null],
   ["a number in a field for text", stored("name", 1.5), "1.5", 1.5],
   ["numeric text beyond 2^53", stored("age", "1e30"), 1e30, "1e30"],
