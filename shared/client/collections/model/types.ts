@@ -45,15 +45,14 @@ export type IndexField<Output, Other = never> = Output extends unknown
     keyof { [Name in keyof Output as Exclude<Name, Extract<string, Name>>]: 0 } extends infer Name
     ? Name extends keyof Output
       ? Output[Name] extends string | number | boolean | Date | null | undefined | Other
-        ?
-            | Name
-            | {
-                readonly field: Name;
-                /** Compares and sorts text in lower case, after Unicode normalization (NFC). */
-                readonly ignoreCase?: boolean;
-                /** Stands in for a field that is not stored. Repeat the schema's default here. */
-                readonly default?: Readonly<Output[Name]>;
-              }
+        ? | Name
+          | {
+              readonly field: Name;
+              /** Compares and sorts text in lower case, after Unicode normalization (NFC). */
+              readonly ignoreCase?: boolean;
+              /** Stands in for a field that is not stored. Repeat the schema's default here. */
+              readonly default?: Readonly<Output[Name]>;
+            }
         : never
       : never
     : never
@@ -129,9 +128,8 @@ export type RecordUpdate<Output, Result, Ignores> = false extends
       [Name in keyof Result]: Result[Name] extends RecordField<Output, Name> | undefined ? true : false;
     }[keyof Result]
   ? (record: Output) => { [Name in `${keyof Result & string}`]?: RecordField<Output, Name> }
-  :
-      | RecordPatch<[Ignores] extends [true] ? Partial<Output> : Output>
-      | ((record: Output) => Result & RecordPatch<Output>);
+  : | RecordPatch<[Ignores] extends [true] ? Partial<Output> : Output>
+    | ((record: Output) => Result & RecordPatch<Output>);
 
 /** For the calls of a collection that can join a transaction. */
 export interface RecordOptions extends CommitOptions {

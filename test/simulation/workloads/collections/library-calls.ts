@@ -1,6 +1,7 @@
 // Executes programs and queries on the real client library.
 import { anyOf, type KvClient } from "../../../../shared/client/client.ts";
 import type { RecordOptions } from "../../../../shared/client/collections/model/types.ts";
+import type { PageOptions } from "../../../../shared/client/collections/queries/pages.ts";
 import { CLIENT_INTERNALS } from "../../../../shared/client/requests/client-internals.ts";
 import { isRetryable, retryTransient } from "../../../../shared/client/requests/retries/retry-transient.ts";
 import { KvError } from "../../../../shared/errors.ts";
@@ -61,7 +62,7 @@ function patchOf({ kind, fields }: Upsert["update"]): Fields | ((record: Fields)
 }
 
 /** Those for the first page. */
-export function listArguments(query: Query): Required<Parameters<Records["list"]>> {
+export function listArguments(query: Query): [index: string, where: Fields, options: PageOptions] {
   const { index, bounds, startsWith, except, offset, reverse, limit } = query;
   const where = Object.fromEntries(
     Object.entries(query.where).map(([field, value]) => [field, Array.isArray(value) ? anyOf(value) : value]),
