@@ -19,9 +19,19 @@ const ROOT = "../../../../../..";
  * Opens the store in a directory, or creates it, and returns a client like that of `connect`. The
  * store runs in this process, and keeps one copy of the data. With `shared`, several processes can
  * open it.
+ *
+ * Within one process, all calls for a directory share one store, which closes with its last client.
+ * Without `shared`, another process or worker thread waits up to `timeoutMs` for the directory, so
+ * that the old process of a restart can exit.
+ *
+ * An idle store does not keep the process alive. A running operation, watch, stream reader or
+ * BullMQ worker does, and so does an open port. Confirmed writes are durable without `close`. A
+ * lock that you do not release stays taken until its TTL ends, even after a restart.
  * @param directory `":memory:"` for a new, private store that leaves no file behind.
  * @throws KvError LOCKED if another process has it open, BAD_REQUEST if the directory has other
  * files or belongs to a cluster, DISK_FULL or STORE_FAILED if it cannot be read or written
+ * @example
+ * const kv = await open("./data", { shared: true });
  */
 export function open(directory: string, options: OpenOptions = {}): Promise<KvClient> {
   return openWith(attachAfter(load), directory, options);

@@ -91,6 +91,7 @@ export class LockClaim {
   }
 }
 
+/** A lock that this client holds. `kv.lock` returns it. */
 export class Lock {
   readonly name: string;
   /** Increases with each new holder. Pass it to the protected system, to shut out old holders. */
@@ -126,7 +127,13 @@ export class Lock {
     return this.#lost.signal;
   }
 
-  /** @throws KvError LOCK_LOST if this client no longer held the lock, … */
+  /**
+   * Releases the lock, so that another client can acquire it. `await using` does that for you.
+   * @throws KvError LOCK_LOST if this client no longer held the lock, …
+   * @example
+   * const lock = await kv.lock("nightly-report");
+   * await lock.release();
+   */
   async release(): Promise<void> {
     this.#stop();
     try {

@@ -34,7 +34,10 @@ export interface ReaderHost<Value> {
   readonly closed: () => void;
 }
 
-/** The result of `stream.read`. */
+/**
+ * The result of `stream.read`. Loop over it with `for await`. The loop throws CURSOR_EXPIRED if the
+ * next message has expired, and INVALID_VALUE if the schema refuses it.
+ */
 export class StreamReader<Value = unknown> implements AsyncIterable<Message<Value>>, Disposable {
   /**
    * Resolves when the position is fixed: the reader gets every message that is added from then on.
@@ -78,7 +81,7 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
     return this.#lastId;
   }
 
-  /** Ends the loop. */
+  /** Ends the loop. `using` calls it for you. */
   close(): void {
     this.#isClosed = true;
     this.#release();

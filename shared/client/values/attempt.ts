@@ -15,13 +15,11 @@ const EXPECTED: ReadonlySet<ErrorCode> = new Set(["CONDITION_FAILED", "OUT_OF_BO
 /**
  * Awaits an operation, and returns a failed condition or bound, or a held lock, as
  * `{ ok: false, error }`. All other errors are thrown.
- *
- * ```ts
- * const { ok } = await attempt(kv.put("email:ann@example.org", "user:7", { ifAbsent: true }));
- * const { ok, error } = await attempt(kv.atomic().check("a", version).put("b", "1").commit());
- * const { value: lock } = await attempt(kv.lock("nightly-report"));
- * ```
  * @throws KvError as the operation does, except CONDITION_FAILED, OUT_OF_BOUNDS and LOCKED
+ * @example
+ * const { ok } = await attempt(kv.put("email:ann@example.org", "user:7", { ifAbsent: true }));
+ * const { error } = await attempt(kv.atomic().check("a", null).put("b", "1").commit());
+ * const { value: lock } = await attempt(kv.lock("nightly-report"));
  */
 export async function attempt<Value>(operation: Promise<Value>): Promise<Attempt<Value>> {
   try {

@@ -19,16 +19,11 @@ interface EntryFields {
 
 /**
  * The result of `get`.
- *
- * ```ts
+ * @example
  * const entry = await kv.get("user:1");
- * entry?.text();           // "Alice"
- * entry?.json<User>();     // parsed
- * entry?.json(User);       // parsed, and validated by a schema
- * entry?.bytes;            // Uint8Array
- * entry?.version;          // "3.1042", for `put(…, { ifVersion })`
- * entry?.expiresAt;        // Date, or undefined if the key never expires
- * ```
+ * entry?.text();
+ * entry?.json<{ name: string }>(); // parsed
+ * entry?.json(z.object({ name: z.string() })); // parsed and validated
  */
 export class Entry {
   readonly key: string;
@@ -62,7 +57,10 @@ export class Entry {
     return (this.#bytes ??= bytesOf(this.#value));
   }
 
-  /** The value as text. @throws KvError BAD_REQUEST if it is not UTF-8: use `bytes` then */
+  /**
+   * The value as text.
+   * @throws KvError BAD_REQUEST if it is not UTF-8: use `bytes` then
+   */
   text(): string {
     const text = typeof this.#value === "string" ? this.#value : decodeText(this.bytes);
     if (text !== undefined) return text;

@@ -31,18 +31,16 @@ const INTEGER_END = 10n ** BigInt(KEY_BYTES_MAX);
  * Builds a key, a prefix or a bound of a scan. Text is escaped, so it cannot reach another
  * partition or prefix. Numbers, bigints and dates sort by value.
  *
- * ```ts
- * await kv.putJson(key`orders:${user}~${new Date()}`, order);
- * kv.scan({ prefix: key`orders:${user}~`, from: key`${may}`, to: key`${june}` });
- * ```
- *
  * Each part must be followed by a separator, such as `:`, `~`, `/` or a space, or end the template.
- * `key.parse` reads the parts back, with `String`, `Number`, `BigInt` or `Date` for each:
- *
- * ```ts
- * const [user, date] = key.parse`orders:${String}~${Date}`(entry.key);
- * ```
+ * `key.parse` reads the parts back, with `String`, `Number`, `BigInt` or `Date` for each. It throws
+ * BAD_REQUEST if its template cannot have built the key.
  * @throws KvError BAD_REQUEST, TOO_LARGE
+ * @example
+ * const user = "ann";
+ * await kv.putJson(key`orders:${user}~${new Date()}`, { item: "tea" });
+ * for await (const found of kv.scan({ prefix: key`orders:${user}~` })) {
+ *   const [name, date] = key.parse`orders:${String}~${Date}`(found);
+ * }
  */
 export function key(literals: TemplateStringsArray, ...parts: readonly KeyPart[]): string {
   checkTemplate(literals, parts.length);
@@ -55,11 +53,9 @@ export function key(literals: TemplateStringsArray, ...parts: readonly KeyPart[]
 /**
  * Returns a function that reads the parts of a key back. The template is the one that built the
  * key, with `String`, `Number`, `BigInt` or `Date` for each part.
- *
- * ```ts
- * const [user, date] = key.parse`orders:${String}~${Date}`(entry.key);
- * ```
  * @throws KvError BAD_REQUEST if the template cannot have built the key
+ * @example
+ * const [user, id] = key.parse`orders:${String}~${Number}`(key`orders:ann~${17}`);
  */
 key.parse = function parse<Types extends readonly PartType[]>(
   literals: TemplateStringsArray,

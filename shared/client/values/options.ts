@@ -31,7 +31,10 @@ export interface ConnectOptions {
    * up to 10 s while a new leader takes over.
    */
   readonly timeoutMs?: number | undefined;
-  /** How long `connect` waits for a leader, in ms. It may be `Infinity`. Default: `timeoutMs`. */
+  /**
+   * How long `connect` waits for a leader, in ms. Use `Infinity` if the application may start
+   * before its cluster. Default: `timeoutMs`.
+   */
   readonly connectTimeoutMs?: number | undefined;
   /** The default consistency level of operations. Default: `quorum`. */
   readonly consistency?: Level | undefined;
@@ -59,7 +62,7 @@ export interface OperationOptions {
   readonly consistency?: Level | undefined;
   /**
    * 1 to 60,000 ms, including retries. In a call of many steps, such as `list` or `insertMany`, it
-   * bounds each step. docs/client.md has a table.
+   * bounds each step. See docs/errors.md#timeouts.
    */
   readonly timeoutMs?: number | undefined;
   /** Stops waiting. It rolls nothing back: a write that was sent may still be applied. */
@@ -78,15 +81,22 @@ export interface Conditions {
 export interface DeleteOptions extends OperationOptions, Conditions {
   /** Report whether the key existed. Default: true. False saves one read per delete. */
   readonly found?: boolean | undefined;
-  /** Return the value that was deleted. */
+  /** Return the deleted value as `previous`. */
   readonly previous?: boolean | undefined;
 }
 
 /** For `put`, `putJson` and `putMany`. */
 export interface PutOptions extends OperationOptions, Conditions {
-  /** The key expires this many ms after the write. At most ten years. Default: it never expires. */
+  /**
+   * The key expires this many ms after the write, by the cluster's clock. At most ten years.
+   * Default: it never expires.
+   *
+   * The leader deletes an expired key in the background, usually within seconds, which frees its
+   * space. If clients write such keys faster than it can delete them, it delays those writes by up
+   * to a second each.
+   */
   readonly ttlMs?: number | undefined;
-  /** The key expires at this time, by the cluster's clock. */
+  /** The key expires at this time, by the cluster's clock. A date in the past deletes it. */
   readonly expiresAt?: Date | undefined;
   /** Keep the key's current expiry, which a put otherwise removes. */
   readonly keepTtl?: boolean | undefined;
@@ -94,7 +104,7 @@ export interface PutOptions extends OperationOptions, Conditions {
   readonly ifAbsent?: boolean | undefined;
   /** Store only if the key exists. */
   readonly ifPresent?: boolean | undefined;
-  /** Return the value that was replaced. */
+  /** Return the replaced value as `previous`. */
   readonly previous?: boolean | undefined;
 }
 
@@ -102,9 +112,9 @@ export interface PutOptions extends OperationOptions, Conditions {
 export interface ExpireOptions extends OperationOptions {
   /** The key expires this many ms from now. Null: never. */
   readonly ttlMs?: number | null | undefined;
-  /** The key expires at this time, by the cluster's clock. */
+  /** The key expires at this time, by the cluster's clock. A date in the past deletes it. */
   readonly expiresAt?: Date | undefined;
-  /** Return the value. */
+  /** Return the value as `previous`. */
   readonly previous?: boolean | undefined;
 }
 
@@ -131,6 +141,7 @@ export type CounterOptions = Omit<IncrementOptions, keyof OperationOptions>;
 /** For `commit`, `transaction` and others that always need a quorum. */
 export type CommitOptions = Omit<OperationOptions, "consistency">;
 
+/** For `scan`, which also takes `values` and `cursor`, as `scanPage` does. */
 export interface ScanOptions {
   /** Only keys that begin with this text. Default: all keys. */
   readonly prefix?: string | undefined;
@@ -146,6 +157,7 @@ export interface ScanOptions {
   readonly pageKeys?: number | undefined;
   /** The timeout of each page, in ms. */
   readonly timeoutMs?: number | undefined;
+  /** Aborts the scan. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -153,7 +165,7 @@ export interface ScanOptions {
 export interface ScanPageOptions extends Omit<ScanOptions, "limit"> {
   /** The cursor of the previous page. */
   readonly cursor?: string | undefined;
-  /** Also fetch the values. */
+  /** Also fetch the values, as entries like those of `get`. */
   readonly values?: boolean | undefined;
 }
 
@@ -166,6 +178,7 @@ export interface CountOptions {
   readonly to?: string | undefined;
   /** The timeout of each request, in ms. A long count takes several. */
   readonly timeoutMs?: number | undefined;
+  /** Aborts the count. */
   readonly signal?: AbortSignal | undefined;
 }
 

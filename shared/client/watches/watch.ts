@@ -51,6 +51,10 @@ interface Batch {
   cursor: string | undefined;
 }
 
+/**
+ * The result of `kv.watch`. Loop over it with `for await`. The loop throws if the watch cannot
+ * continue, for example with CURSOR_EXPIRED.
+ */
 export class Watch implements AsyncIterable<Change>, Disposable {
   /** Resolves when the loop has handled all keys that existed at the start. */
   readonly #handled: Promise<void>;
@@ -149,7 +153,7 @@ export class Watch implements AsyncIterable<Change>, Disposable {
     return this.#cursor;
   }
 
-  /** Ends the loop, and discards buffered changes. */
+  /** Ends the loop, and discards buffered changes. `using` calls it for you. */
   close(): void {
     this.#batch = emptyBatch();
     this.#next = undefined;

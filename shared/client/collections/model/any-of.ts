@@ -8,11 +8,9 @@ import type { AnyOf } from "./types.ts";
 
 /**
  * Selects several groups of a sorted index, like SQL's `IN`. They are listed in one order.
- *
- * ```ts
- * const { items, next } = await articles.list("byAuthor", { author: anyOf(followed) });
- * ```
  * @param values Up to 1,000. An empty array selects nothing.
+ * @example
+ * const { items, next } = await users.list("byCity", { city: anyOf(["Rome", "Oslo"]) });
  */
 export function anyOf<const Value>(values: readonly Value[] | ReadonlySet<Value>): AnyOf<Value> {
   if (!Array.isArray(values) && !types.isSet(values))

@@ -13,15 +13,16 @@ export interface CollectionOptions<Input, Output, Indexes, Unique> {
   readonly schema: StandardSchema<Input, Output>;
   // The first branch only infers the literal. The second checks it, also for misspelt properties,
   // which a constraint would let pass.
-  /** Sorted indexes by name, for `list`, `iterate` and `count`. */
+  /** Sorted indexes by name, for `list`, `iterate`, `watch` and `count`. */
   readonly indexes?: [Indexes] extends [never] ? Indexes : Readonly<Record<string, SortedIndex<Output>>> | undefined;
   /** Unique indexes by name, for `find`. A record with a null or missing field is exempt. */
   readonly unique?: [Unique] extends [never]
     ? Unique
     : Readonly<Record<string, NonNullable<SortedIndex<Output>["by"]>>> | undefined;
   /**
-   * After this code's `prepare`, code with a lower version cannot prune or rewrite. After its
-   * `prune`, that code cannot write at all. Both are OUTDATED. Default: 0.
+   * Raise it when records get a new shape. Once this code has called `prepare`, code with a lower
+   * version gets OUTDATED from `prune` and `rewrite`. Once this code has called `prune`, the older
+   * code gets OUTDATED from every write. Default: 0.
    */
   readonly version?: number | undefined;
   /**
@@ -38,7 +39,14 @@ export interface SortedIndex<Output> {
   readonly sort?: readonly IndexField<Output>[] | undefined;
 }
 
-/** A top-level field that holds text, a number, a boolean, a Date, or `Other`. */
+/**
+ * The name of a top-level field that holds text, a number, a boolean or a Date. A field of `by` or
+ * of a unique index can also hold an array of those.
+ *
+ * In place of the name, `{ field: "email", ignoreCase: true }` compares and sorts text in lower
+ * case, after Unicode normalization (NFC). `{ field: "rank", default: 3 }` gives a value to the
+ * stored records that lack the field. Use the same default as in the schema.
+ */
 export type IndexField<Output, Other = never> = Output extends unknown
   ? // The keys of a loose object would be just `string`, so this leaves out its index signature.
     // With a conditional after `as`, TypeScript 5.2 takes no ESM client for a CommonJS one.
@@ -65,7 +73,10 @@ export type RecordField<Output, Name> = Output extends unknown
     : undefined
   : never;
 
-/** A value for each `by` field: one element for an array, and null for the records without any. */
+/**
+ * An object with a value for each `by` field, or for each field of a unique index. For a field that
+ * holds an array, pass one element. In a sorted index, null selects the records without a value.
+ */
 export type IndexWhere<Output, Index> = Index extends { readonly by: readonly (infer Field)[] }
   ? {
       [Name in (Field extends { readonly field: infer Named } ? Named : Field) & string]: RecordField<
@@ -121,7 +132,7 @@ export type RecordPatch<Output> = {
 // The compiler does not look for misspelt fields in a function's result. The first branch
 // refuses a wrong result, with a message about only its fields. Its template literal keeps
 // `Result` from being inferred there.
-/** A patch, or a function that returns one, which is its `Result`. */
+/** A `RecordPatch`, or a function that gets the current record and returns a patch. */
 export type RecordUpdate<Output, Result, Ignores> = false extends
   | (Result extends void ? false : true)
   | {
@@ -133,13 +144,20 @@ export type RecordUpdate<Output, Result, Ignores> = false extends
 
 /** For the calls of a collection that can join a transaction. */
 export interface RecordOptions extends CommitOptions {
-  /** Makes the call a part of this transaction. Then pass `timeoutMs` and `signal` to that. */
+  /**
+   * Makes the call a part of this transaction, whose `timeoutMs` and `signal` then apply. Begin the
+   * transaction on a client with the same prefix as the collection's.
+   */
   readonly tx?: Transaction | undefined;
 }
 
 /** For `insert`, `put`, `update` and `upsert` of a collection. */
 export interface RecordWriteOptions extends RecordOptions {
-  /** The record and its index entries expire after this time. `null` means never. */
+  /**
+   * The record and its index entries expire after this many ms. `null` means never. `update(id, {},
+   * { ttlMs })` changes only the expiry. Reads do not return the expiry, so also store it in a
+   * field if you want to show it.
+   */
   readonly ttlMs?: number | null | undefined;
   /** They expire at this time. Not together with `ttlMs`. */
   readonly expiresAt?: Date | undefined;
@@ -147,15 +165,20 @@ export interface RecordWriteOptions extends RecordOptions {
 
 /** Selects a part of a sorted index, for `count`, `list` and `iterate`. */
 export interface RangeOptions<Bound = unknown> extends RecordOptions {
-  /** Inclusive lower bound for the first `sort` field, or else the id. Null is within no bounds. */
+  /**
+   * Inclusive lower bound for the first `sort` field, or for the id if the index has none. Any
+   * bound excludes the records in which that field is null.
+   */
   readonly from?: Bound | undefined;
   /** Exclusive upper bound for the same field. */
   readonly to?: Bound | undefined;
-  /** The same field is text that begins with this. It heeds the index's `ignoreCase`. */
+  /**
+   * Only records in which the same field begins with this text. The index's `ignoreCase` applies.
+   */
   readonly startsWith?: (Bound extends number | boolean | Date ? never : string) | undefined;
 }
 
-/** For `list`. `iterate` takes all but `limit`. */
+/** For `list`. `iterate` takes all but `limit`, and `watch` all but `tx`. */
 // oxlint-disable-next-line no-explicit-any -- so that all lists' options are `ListOptions<Bound>`
 export interface ListOptions<Bound = unknown, Output = any> extends RangeOptions<Bound> {
   /** Descending order. `from` stays the lower bound. */
@@ -205,17 +228,29 @@ export interface CollectionProblem {
 }
 
 /**
- * The records of one tenant. A record that the schema refuses is INVALID_VALUE, in writes as in
- * reads. Writes and indexes are NOT_READY until the collection is prepared.
+ * The records of one tenant. It has all methods of a collection except `tenant`, `tenants`,
+ * `prepare`, `prune` and `rewrite`.
  */
 export interface TenantRecords<Input, Output extends { readonly id: string }, Indexes = {}, Unique = {}> {
-  /** Returns the record, or null. */
+  /**
+   * Returns the record with this id, or null.
+   * @example
+   * const user = await users.get("u1");
+   */
   get(id: Output["id"], options?: RecordOptions): Promise<Output | null>;
 
-  /** Returns a record or null for each id, in order. It rejects if any read fails. */
+  /**
+   * Returns a record or null for each id, in order. It rejects if any read fails.
+   * @example
+   * const [first, second] = await users.getMany(["u1", "u2"]);
+   */
   getMany(ids: readonly Output["id"][], options?: RecordOptions): Promise<(Output | null)[]>;
 
-  /** Returns the record with these values in a unique index, or null. */
+  /**
+   * Returns the record with these values in a unique index, or null.
+   * @example
+   * const user = await users.find("email", { email: "ann@example.org" });
+   */
   find<Name extends keyof Unique & string>(
     index: Name,
     where: IndexWhere<Output, { readonly by: Unique[Name] }>,
@@ -223,16 +258,36 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
   ): Promise<Output | null>;
 
   /**
-   * Stores a new record, and returns it. The id defaults to a UUIDv7. After an unknown outcome,
-   * insert it with the error's `details.id`, which cannot store it twice.
+   * Stores a new record, and returns it. The id defaults to a UUIDv7.
+   *
+   * After an unknown outcome, repeat the call with the error's `details.id` as the id. That cannot
+   * store the record twice.
    * @throws KvError CONDITION_FAILED with `details.index` if the id or a unique value is taken
+   * @example
+   * const { id } = await users.insert({ email: "ann@example.org", city: "Rome", age: 34 });
    */
   insert(record: NewRecord<Input, Output>, options?: RecordWriteOptions): Promise<Output>;
 
   /**
-   * Inserts any number of records in shared commits, with bounded memory. It is not atomic.
-   * @throws KvError at the first refusal. `details.inserted` is the number of leading records that
-   * are stored. Of the later ones, `details.storedIds` are stored, and `details.unknownIds` may be.
+   * Inserts the records of an array, a generator or a stream of any length. It writes them in
+   * shared commits, with bounded memory.
+   *
+   * It is not atomic. It stops at the first record that is refused, or at a commit whose outcome is
+   * unknown. Whatever the error's `outcome` says, the first `details.inserted` records of your
+   * input are stored, so resume after those.
+   *
+   * Some later records may be stored, too: `details.storedIds` names those that are, and
+   * `details.unknownIds` those that may be. Delete them before you resume, or leave them out if
+   * your records have their own ids.
+   *
+   * If your source throws, you get its error, and all records that it has yielded are stored.
+   * `kv.close` waits for an array or a synchronous generator, but stops a stream.
+   * @throws KvError as `insert` does
+   * @example
+   * const { inserted } = await users.insertMany([
+   *   { email: "bob@example.org", city: "Oslo", age: 51 },
+   *   { email: "eve@example.org", city: "Rome", age: 28 },
+   * ]);
    */
   insertMany(
     // Naming the array gives a short message for a wrong record in one.
@@ -246,14 +301,23 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
   /**
    * Inserts a record, or replaces it and its expiry. Returns the new one.
    * @throws KvError CONDITION_FAILED with `details.index` if a unique value is taken
+   * @example
+   * await users.put({ id: "u1", email: "ann@example.org", city: "Oslo", age: 34 });
    */
   put(record: Output | (NewRecord<Input, Output> & { id: string }), options?: RecordWriteOptions): Promise<Output>;
 
   /**
-   * Replaces some fields atomically. It keeps the others, and by default the expiry.
-   * @param patch Or a synchronous function that returns one. It runs again after a conflict.
-   * @returns the new record, or null if the id has none
+   * Replaces some fields of a record atomically. It keeps the other fields, and by default the
+   * expiry.
+   *
+   * A nested object in the patch replaces the stored one. See docs/schemas.md#patches.
+   * @param patch The new fields, or a synchronous function that gets the record and returns them.
+   * The function runs again after a conflict.
+   * @returns the new record, or null if no record has this id
    * @throws KvError CONDITION_FAILED with `details.index` if a unique value is taken
+   * @example
+   * await users.update("u1", { city: "Oslo" });
+   * await users.update("u1", ({ age }) => ({ age: age + 1 }));
    */
   update<Result, Ignores extends boolean | undefined = boolean | undefined>(
     id: Output["id"],
@@ -269,12 +333,14 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
 
   /**
    * Updates the record with these values in a unique index, or else inserts one, atomically.
-   *
-   * ```ts
-   * await users.upsert("email", { email }, { insert: { email, name }, update: { name } });
-   * ```
    * @returns the new record
    * @throws KvError BAD_REQUEST if `insert` lacks those values, or as `insert` and `update` do
+   * @example
+   * const email = "ann@example.org";
+   * await users.upsert("email", { email }, {
+   *   insert: { email, city: "Rome", age: 34 },
+   *   update: { city: "Rome" },
+   * });
    */
   upsert<Index extends keyof Unique & string, Result, Ignores extends boolean | undefined = boolean | undefined>(
     index: Index,
@@ -283,6 +349,7 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
       : never,
     changes: {
       // The condition always holds. It lets a collection pass for one of a more general record.
+      /** A whole record, which must have the values of `where`. */
       readonly insert: Index extends string ? NewRecord<Input, Output> : unknown;
       /** A patch, or a function that returns one, as for `update`. */
       readonly update: RecordUpdate<Output, Result, Ignores>;
@@ -290,13 +357,24 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
     options?: RecordWriteOptions & { readonly ignoreUndefined?: Ignores | undefined },
   ): Promise<Output>;
 
-  /** Deletes a record with its index entries. Those of a damaged record stay until `repair`. */
+  /**
+   * Deletes a record with its index entries.
+   *
+   * If the disk has damaged the record, its entries stay until you call `repair`.
+   * @example
+   * const { found } = await users.delete("u1");
+   */
   delete(id: Output["id"], options?: RecordOptions): Promise<{ readonly found: boolean }>;
 
   /**
-   * Returns a page of some groups of a sorted index. Pages are no snapshot: a record that moves
-   * during the paging can be missed, or appear on two pages. Every other one appears once.
+   * Returns a page of the records that match `where`, in the order of a sorted index.
+   *
+   * Outside a transaction, the pages are not a snapshot. A record that moves within the index while
+   * you page can be missed, or appear on two pages. Every other record appears once.
    * @throws KvError CURSOR_EXPIRED if `after` is from another index, or from before it was changed
+   * @example
+   * const { items, next } = await users.list("byCity", { city: "Rome" }, { limit: 50 });
+   * if (next) await users.list("byCity", { city: "Rome" }, { limit: 50, after: next });
    */
   list<Name extends keyof Indexes & string>(
     index: Name,
@@ -304,7 +382,12 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
     options?: ListOptions<IndexBound<Output, Indexes[Name]>, Output>,
   ): Promise<RecordPage<Output>>;
 
-  /** Yields the records of all pages of `list`. One that this client moves ahead is not repeated. */
+  /**
+   * Yields the records of all pages of `list`. Changing a record's sort field in the loop, through
+   * the same client, does not repeat the record.
+   * @example
+   * for await (const user of users.iterate("byCity", { city: "Rome" })) console.log(user.email);
+   */
   iterate<Name extends keyof Indexes & string>(
     index: Name,
     where: ListWhere<IndexWhere<Output, Indexes[Name]>>,
@@ -312,14 +395,14 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
   ): AsyncGenerator<Output, void, undefined>;
 
   /**
-   * Yields the page of `list`, and again whenever it has changed. A slow loop skips to the latest
-   * page. After the first page, it outlasts any outage. `signal` ends the loop without an error, and
-   * so does closing the client.
+   * Yields the page that `list` would return, and yields it again whenever it has changed.
    *
-   * ```ts
-   * for await (const { items } of users.watch("city", { city: "Rome" })) console.log(items);
-   * ```
+   * A slow loop skips to the latest page. After the first page, the loop outlasts any outage.
+   * `signal` ends it without an error, and so does closing the client. See
+   * docs/watches.md#live-lists.
    * @throws KvError as `list` does. After the first page, transient errors are retried.
+   * @example
+   * for await (const { items } of users.watch("byCity", { city: "Rome" })) console.log(items);
    */
   watch<Name extends keyof Indexes & string>(
     index: Name,
@@ -329,61 +412,125 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
 
   // A wrapper such as `(index, where, options) => …` only gets its types if all three signatures
   // have the same type parameter, and take that many arguments.
-  /** Counts the records of this tenant. It searches all slots: an index without `by` is faster. */
+  /**
+   * Counts the records of this tenant, or those without one. It searches all slots, so counting an
+   * index without `by` is faster.
+   * @example
+   * const total = await users.count();
+   */
   count<_Name extends keyof Indexes & string>(options?: CommitOptions, ...none: never[]): Promise<number>;
-  /** For a wrapper that passes on the arguments of either other form. */
+  /**
+   * For a wrapper that passes on the arguments of either other form.
+   * @hidden
+   */
   count<Name extends keyof Indexes & string>(
     index: Name | CommitOptions | undefined,
     where: ListWhere<IndexWhere<Output, Indexes[Name]>>,
     options?: RangeOptions<IndexBound<Output, Indexes[Name]>>,
   ): Promise<number>;
   // `Parameters` compares an overload with `any` for its `Name`, and without `Extract` gives never.
-  /** Counts the entries in some groups of a sorted index, without reading their records. */
+  /**
+   * Counts the entries in some groups of a sorted index, without reading their records.
+   * @example
+   * const adults = await users.count("byCity", { city: "Rome" }, { from: 18 });
+   */
   count<Name extends keyof Indexes & string>(
     index: Name,
     where: ListWhere<IndexWhere<Output, Indexes[Extract<keyof Indexes, Name>]>>,
     options?: RangeOptions<IndexBound<Output, Indexes[Extract<keyof Indexes, Name>]>>,
   ): Promise<number>;
 
-  /** Yields every record of this tenant, in no order. */
+  /**
+   * Yields the records of this tenant, or those without one, in no particular order.
+   * @example
+   * for await (const user of users.all()) console.log(user.email);
+   */
   all(options?: CommitOptions): AsyncGenerator<Output, void, undefined>;
 
-  /** Deletes the records of this tenant, each in its own transaction. Stop its writers first. */
+  /**
+   * Deletes the records of this tenant, or those without one. Each is deleted in its own
+   * transaction, so stop their writers first.
+   * @example
+   * await users.tenant("acme").clear();
+   */
   clear(options?: UpkeepOptions): Promise<void>;
 
   /**
    * Compares the records with the schema and the indexes, and returns up to 1,000 problems. On the
    * collection itself, it covers all tenants.
+   * @example
+   * for (const { kind, key } of await users.check()) console.log(kind, key);
    */
   check(options?: UpkeepOptions): Promise<CollectionProblem[]>;
 
-  /** Like `check`, but also adds missing entries and deletes stray ones. It changes no record. */
+  /**
+   * Like `check`, but also adds missing entries and deletes stray ones. It changes no record.
+   * @example
+   * const problems = await users.repair();
+   */
   repair(options?: UpkeepOptions): Promise<CollectionProblem[]>;
 }
 
-/** The records without a tenant, and the upkeep of all tenants, which works while they write. */
+/**
+ * The result of `kv.collection`. Its reads and writes reach only the records that have no tenant.
+ * That includes `all`, `count` and `clear`.
+ *
+ * A record that the schema refuses throws INVALID_VALUE, in writes as in reads. Until the
+ * collection is prepared, writes and reads of an index throw NOT_READY. All reads are at `quorum`.
+ *
+ * A client runs 64 writes of a collection concurrently, and those of one id in order. Further
+ * writes wait, unless they have a `tx`. Waiting writes of one record share a commit, unless they
+ * have an expiry, a `timeoutMs` or a `signal`. Each still gets its own result.
+ *
+ * A write that has a conflict in each of its runs throws CONDITION_FAILED without `details.index`.
+ * After an unknown outcome, either the record and all its index entries have changed, or none has.
+ */
 export type Collection<Input, Output extends { readonly id: string }, Indexes = {}, Unique = {}> = TenantRecords<
   Input,
   Output,
   Indexes,
   Unique
 > & {
-  /** Returns a tenant's records, with ids and unique values of their own. It needs no set-up. */
+  /**
+   * Returns a tenant's records, with ids and unique values of their own. It needs no set-up.
+   * @example
+   * const user = await users.tenant("acme").find("email", { email: "ann@example.org" });
+   */
   tenant(name: string): TenantRecords<Input, Output, Indexes, Unique>;
 
-  /** Yields the name of each tenant that has a record, once and in no order. It scans all keys. */
+  /**
+   * Yields the name of each tenant that has a record, once and in no particular order. It scans all
+   * keys of the collection.
+   * @example
+   * for await (const name of users.tenants()) console.log(name, await users.tenant(name).count());
+   */
   tenants(options?: CommitOptions): AsyncGenerator<string, void, undefined>;
 
   /**
-   * Builds the declared indexes that are missing, and drops none. Call it at the start, or in the
-   * deploy. It resumes an interrupted build, and several processes may call it concurrently.
+   * Builds the declared indexes that are missing, for all tenants, and drops none. Call it when the
+   * application starts, or in the deploy.
+   *
+   * It resumes an interrupted build, and several processes may call it concurrently. The
+   * application can write during a build, but reading the new index throws NOT_READY until it ends.
    * @throws KvError CONDITION_FAILED, INVALID_VALUE or TOO_LARGE at a record that it cannot index
+   * @example
+   * await users.prepare({ onProgress: ({ records }) => console.log(records) });
    */
   prepare(options?: UpkeepOptions): Promise<void>;
 
-  /** Drops the indexes that this code does not declare, and ends the writes of a lower `version`. */
+  /**
+   * Drops the indexes that this code does not declare, for all tenants. From then on, code with a
+   * lower `version` cannot write.
+   * @example
+   * await users.prune(); // once the processes of the previous deploy are gone
+   */
   prune(options?: UpkeepOptions): Promise<void>;
 
-  /** Stores each record as the schema reads it, so fields that the schema strips are lost. */
+  /**
+   * Stores each record of all tenants as the schema reads it. Fields that the schema strips are
+   * lost.
+   * @example
+   * await users.rewrite();
+   */
   rewrite(options?: UpkeepOptions): Promise<void>;
 };
