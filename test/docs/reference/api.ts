@@ -1,85 +1,88 @@
-// Generates the reference of the API with TypeDoc, from the built declarations.
-import { execFileSync } from "node:child_process";
-import fs from "node:fs";
-import os from "node:os";
-import path from "node:path";
-import { PACKAGES } from "../../clients/packages.ts";
+// Generates the reference of the API: puts the entries into the order of outline.ts, and links them.
+import assert from "node:assert/strict";
 import { headingsOf } from "../markdown.ts";
-import { ROOT } from "../terminal.ts";
+import { entryOf, hasEntry, membersOf } from "./entries.ts";
+import { PAGE_OF, PAGES, RECEIVERS } from "./outline.ts";
+import { readModules, type Reflection } from "./typedoc.ts";
 
-const TOOLS = path.join(PACKAGES, "..", "reference");
-const TYPEDOC = path.join(TOOLS, "node_modules", "typedoc", "bin", "typedoc");
-export const HAS_TYPEDOC = fs.existsSync(TYPEDOC);
+type Entries = ReadonlyMap<string, Reflection>;
+/** A heading, and the titles of its entries. */
+type Section = readonly [string, readonly string[]];
 
-/** Every other entry point is an adapter. */
-const PAGE_OF: Readonly<Record<string, string>> = { ".": "client", "./embedded": "embedded", "./testing": "testing" };
-
-const GUIDE = " The methods of `kv` are in {@link KvClient}, and most of a collection in {@link TenantRecords}.";
-
-interface Manifest {
-  readonly exports: Readonly<Record<string, { readonly import?: { readonly types: string } }>>;
-}
-
-/** By page, the declaration file of each of its entry points. */
-function entryPoints(): Map<string, Record<string, string>> {
-  const { exports } = JSON.parse(fs.readFileSync(path.join(ROOT, "package.json"), "utf8")) as Manifest;
-  const pages = new Map<string, Record<string, string>>();
-  for (const [name, { import: files }] of Object.entries(exports)) {
-    const page = PAGE_OF[name] ?? "adapters";
-    if (files) pages.set(page, { ...pages.get(page), [`holdfast${name.slice(1)}`]: path.join(ROOT, files.types) });
-  }
-  return pages;
-}
-
-/** TypeDoc makes a page of each module, so this one joins the entry points of a page. */
-function moduleOf(page: string, entries: Record<string, string>): string {
-  const names = Object.keys(entries).map((name) => `\`${name}\``);
-  const files = Object.values(entries).map((file) => JSON.stringify(file.replace(/\.d\.ts$/, ".js")));
-  const header = `/**\n * All exports of ${names.join(", ")}.${page === "client" ? GUIDE : ""}\n * @module ${page}\n */`;
-  return [header, ...files.map((file) => `export * from ${file};`)].join("\n");
-}
-
-/** Sections that only repeat a signature. They would be half of a page. */
-const REPETITIONS = [
-  /^#+ (?:Returns|Implementation of|Inherited from|Overrides)\n\n.+\n(?:\n(?=#|\*\*\*)|(?![^]))/gm,
-  /^#+ Parameters\n\n\| Parameter \| Type \|\n(?:\|.*\n)+\n?/gm,
-];
-
-function withoutRepetitions(page: string): string {
-  return REPETITIONS.reduce((text, section) => text.replace(section, ""), page);
-}
-
-/** Begins the page with links to its entries. */
-function withContents(page: string): string {
-  const sections = new Map<string, string[]>();
-  let links: string[] = [];
-  for (const [anchor, { level, title }] of headingsOf(page)) {
-    if (level === 2) sections.set(title, (links = []));
-    if (level === 3) links.push(`[${title}](#${anchor})`);
-  }
-  const filled = [...sections].filter(([, entries]) => entries.length > 0);
-  const lines = filled.map(([title, entries]) => `- **${title}:** ${entries.join(", ")}\n`);
-  return lines.length < 2 ? page : page.replace(/^(?=## )/m, `${lines.join("")}\n`);
-}
+const OUTLINED = new Set(Object.keys(PAGES).flatMap((page) => tasksOf(page).flatMap(([, titles]) => titles)));
 
 /** @returns the text of each page, by its name */
-export function apiPages(): Record<string, string> {
-  const folder = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-reference-"));
-  try {
-    const pages = entryPoints();
-    const files = [...pages.keys()].map((page) => path.join(folder, `${page}.d.mts`));
-    for (const [page, entries] of pages) fs.writeFileSync(path.join(folder, `${page}.d.mts`), moduleOf(page, entries));
-    const tsconfig = path.join(folder, "tsconfig.json");
-    const compilerOptions = { typeRoots: [path.join(ROOT, "node_modules", "@types")] };
-    const project = { extends: path.join(ROOT, "tsconfig.json"), compilerOptions, include: files };
-    fs.writeFileSync(tsconfig, JSON.stringify(project));
-    const out = path.join(folder, "out");
-    const options = ["--options", path.join(ROOT, "test", "docs", "reference", "typedoc.json"), "--tsconfig", tsconfig];
-    execFileSync(process.execPath, [TYPEDOC, ...options, "--out", out, ...files], { cwd: TOOLS, encoding: "utf8" });
-    const names = fs.readdirSync(out).filter((name) => name !== "README.md");
-    const read = (name: string): string => withoutRepetitions(fs.readFileSync(path.join(out, name), "utf8"));
-    return Object.fromEntries(names.map((name) => [path.basename(name, ".md"), withContents(read(name))]));
-  } finally {
-    fs.rmSync(folder, { recursive: true, force: true });
+export async function apiPages(): Promise<Record<string, string>> {
+  const modules = await readModules();
+  const entries = new Map<string, Reflection>();
+  const sections = new Map(Object.keys(PAGES).map((page) => [page, tasksOf(page)]));
+  for (const { name: module, children = [] } of modules) {
+    const others: string[] = [];
+    for (const child of children) {
+      if (entries.has(child.name)) continue; // a second export, or the namespace of a function
+      entries.set(child.name, child);
+      for (const [title, method] of methodsOf(child)) entries.set(title, method);
+      if (!OUTLINED.has(child.name)) others.push(child.name);
+    }
+    const page = PAGE_OF[module];
+    if (others.length > 0) sections.get(page ?? "adapters")?.push([page ? "Other types" : module, others]);
   }
+  return withLinks([...sections].map(([page, parts]) => [page, pageText(page, parts, entries)]));
+}
+
+function tasksOf(page: string): Section[] {
+  return Object.entries(PAGES[page]!.tasks).map(([task, titles]) => [task, titles.split(" ")]);
+}
+
+function methodsOf(type: Reflection): Entries {
+  const receiver = RECEIVERS[type.name] ?? type.name.replace(/^./, (letter) => letter.toLowerCase());
+  const titleOf = ({ name }: Reflection): string =>
+    name === "constructor" ? `new ${type.name}` : `${receiver}.${name}`;
+  const methods = membersOf(type).filter(hasEntry);
+  return new Map(methods.map((method) => [titleOf(method), method]));
+}
+
+function pageText(page: string, sections: readonly Section[], entries: Entries): string {
+  const contents = sections.map(([task, titles]) => {
+    const calls = titles.filter((title) => entries.get(title)?.signatures);
+    return `- **{@link ${task}}**${calls.length > 0 ? `: ${linksTo(calls)}` : ""}`;
+  });
+  const body = sections.flatMap(([task, titles]) => [
+    `## ${task}`,
+    ...titles.flatMap((title) => paragraphsOf("###", title, entries)),
+  ]);
+  return `${[`# API reference: ${page}`, PAGES[page]!.introduction, contents.join("\n"), ...body].join("\n\n")}\n`;
+}
+
+function paragraphsOf(marks: string, title: string, entries: Entries): string[] {
+  const reflection = entries.get(title);
+  assert(reflection, `outline.ts names ${title}, which is not exported or has no doc comment`);
+  const paragraphs = entryOf(title, reflection);
+  const code = paragraphs.join("\n").match(/```[^]*?```|`[^`]*`/g) ?? [];
+  const names = new Set(code.join().match(/\b[A-Z]\w+/g));
+  const types = [...names].filter((name) => name !== title && entries.has(name));
+  const methods = [...methodsOf(reflection).keys()].filter((method) => !OUTLINED.has(method));
+  return [
+    `${marks} ${title}`,
+    ...paragraphs,
+    ...(types.length > 0 ? [`See ${linksTo(types)}.`] : []),
+    ...methods.flatMap((method) => paragraphsOf("####", method, entries)),
+  ];
+}
+
+function linksTo(titles: readonly string[]): string {
+  return titles.map((title) => `{@link ${title}}`).join(", ");
+}
+
+/** Resolves the links to headings, and links the pages of the manual that comments name. */
+function withLinks(pages: readonly (readonly [string, string])[]): Record<string, string> {
+  const targets = new Map<string, string>();
+  for (const [page, text] of pages)
+    for (const [anchor, { title }] of headingsOf(text)) targets.set(title, `${page}.md#${anchor}`);
+  const linked = (page: string, text: string): string =>
+    text
+      .replaceAll(/\{@link (.+?)\}/g, (_, title: string) => `[${title}](${targets.get(title)})`)
+      .replaceAll(`](${page}.md#`, "](#")
+      .replaceAll(/\bdocs\/([\w/-]+\.md)(#[\w-]+)?/g, "[$1](../$1$2)");
+  return Object.fromEntries(pages.map(([page, text]) => [page, linked(page, text)]));
 }

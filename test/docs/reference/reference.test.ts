@@ -3,8 +3,9 @@ import path from "node:path";
 import { beforeAll, expect, test } from "vitest";
 import { buildProgram } from "../../support/processes/node-process.ts";
 import { ROOT } from "../terminal.ts";
-import { apiPages, HAS_TYPEDOC } from "./api.ts";
+import { apiPages } from "./api.ts";
 import { commandsPage } from "./commands.ts";
+import { HAS_TYPEDOC } from "./typedoc.ts";
 
 const ADVICE = "To regenerate it: npm test -- docs/reference --update";
 
@@ -18,5 +19,5 @@ beforeAll(() => buildProgram());
 test("the reference of the commands is their help", () => expectPage("commands", commandsPage()));
 
 test.skipIf(!HAS_TYPEDOC)("the reference of the API has the built declarations", async () => {
-  for (const [name, text] of Object.entries(apiPages())) await expectPage(name, text);
+  for (const [name, text] of Object.entries(await apiPages())) await expectPage(name, text);
 });
