@@ -81,6 +81,10 @@ type State =
       readonly by: "return" | "tx.commit";
     };
 
+/**
+ * The `tx` that `kv.transaction` passes to your function. Await its reads. Its writes return
+ * nothing, because they are buffered until the commit.
+ */
 export class Transaction {
   readonly #store: Store;
   readonly #options: CommitOptions;
@@ -152,6 +156,8 @@ export class Transaction {
    * Reads a value. If another client changes it before the commit, the transaction runs again.
    * It sees this transaction's puts and deletes. Such an entry has no real `version` yet.
    * @throws KvError BAD_REQUEST after an increment of the key, a condition or `keepTtl`
+   * @example
+   * const balance = Number((await tx.get("alice"))?.text() ?? 0);
    */
   async get(key: string): Promise<Entry | null> {
     const state = this.#state;
@@ -171,14 +177,9 @@ export class Transaction {
    * Scans one partition in order, with this transaction's own puts and deletes. If another client
    * adds or deletes a key in the pages that were read, the transaction runs again. Each value counts
    * as a `get`.
-   *
-   * ```ts
-   * await kv.transaction(async (tx) => {
-   *   for await (const key of tx.scan({ prefix: "cart:ann~" })) tx.delete(key);
-   * });
-   * ```
-   *
    * @throws KvError BAD_REQUEST unless the prefix has a partition key, such as `cart:ann~`
+   * @example
+   * for await (const key of tx.scan({ prefix: "cart:ann~" })) tx.delete(key);
    */
   scan(
     options: Omit<ScanOptions, "timeoutMs" | "signal"> & { readonly values: true },
@@ -227,18 +228,30 @@ export class Transaction {
     return this.#ranges.page(options, name);
   }
 
-  /** Stores a value at commit. If its condition does not hold, the transaction fails. */
+  /**
+   * Stores a value at commit. If its condition does not hold, the transaction fails.
+   * @example
+   * tx.put("email:ann@example.org", "user:7", { ifAbsent: true });
+   */
   put(key: string, value: string | Uint8Array, options?: ChangeOptions): void {
     this.#changes.put(key, value, options);
     this.#recordChange();
   }
 
-  /** Stores a value as JSON at commit. */
+  /**
+   * Stores a value as JSON at commit.
+   * @example
+   * tx.putJson("user:7", { name: "Ann" });
+   */
   putJson<Value>(key: string, value: Value, options?: ChangeOptions): void {
     this.put(key, toJson(key, value), options);
   }
 
-  /** Deletes a key at commit. */
+  /**
+   * Deletes a key at commit.
+   * @example
+   * tx.delete("cart:ann~tea");
+   */
   delete(key: string, options: Conditions | undefined): void;
   // A signature of its own, so that it can be the callback of `forEach`.
   delete(key: string): void;
@@ -250,6 +263,8 @@ export class Transaction {
   /**
    * Adds to a counter at commit. Concurrent increments do not conflict with it. If the counter
    * would pass `min` or `max`, the transaction fails with OUT_OF_BOUNDS.
+   * @example
+   * tx.increment("stock:tea", -1, { min: 0 });
    */
   increment(key: string, by?: number | bigint, options?: CounterOptions): void {
     this.#changes.increment(key, by, options);
@@ -263,7 +278,11 @@ export class Transaction {
     if (givenOf(change, COMPARISONS).length === 0) noticeChange(this, change.key);
   }
 
-  /** Appends a message to a stream at commit. Concurrent adds do not conflict with it. */
+  /**
+   * Appends a message to a stream at commit. Concurrent adds do not conflict with it.
+   * @example
+   * tx.add(kv.stream("sales"), { item: "tea" });
+   */
   add<Value>(stream: StreamOf<Value>, value: Value): void {
     this.#changes.add(stream, value);
     this.#hasMessages = true;

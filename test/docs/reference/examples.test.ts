@@ -7,15 +7,17 @@ import { examplesOf, ROOT, Terminal } from "../terminal.ts";
 import { PAGES } from "./outline.ts";
 
 const FILES = Object.keys(PAGES).map((page) => `docs/reference/${page}.md`);
-const EVERYDAY = /^(?:(?:kv|collection|stream|lock)\.\w+|open|connect|key|attempt|anyOf)\n/;
+/** `tx.commit` is deprecated. */
+const EVERYDAY = /^(?:(?:kv|tx(?!\.commit)|collection|stream|lock)\.\w+|open|connect|key|attempt|anyOf)\n/;
 /** A signature, a paragraph and an example. */
 const COMPLETE = /^.+\n\n```typescript\n[^`]+```\n\n[A-Z](?:.+\n)+\n```ts\n/;
 /** What the examples take for granted, beside the collection `users`. */
 const PRELUDE = `
-  import { anyOf, attempt, connect, key, type KvClient } from "holdfast";
+  import { anyOf, attempt, connect, key, type KvClient, type Transaction } from "holdfast";
   import { open } from "holdfast/embedded";
   import { z } from "zod";
-  declare const kv: KvClient;`;
+  declare const kv: KvClient;
+  declare const tx: Transaction;`;
 
 test("each everyday method has a sentence and an example", () => {
   const entries = FILES.flatMap((file) => fs.readFileSync(path.join(ROOT, file), "utf8").split(/^#+ /m));
