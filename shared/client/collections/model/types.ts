@@ -163,7 +163,7 @@ export interface RecordWriteOptions extends RecordOptions {
   readonly expiresAt?: Date | undefined;
 }
 
-/** Selects a part of a sorted index, for `count`, `list` and `iterate`. */
+/** Selects a part of a sorted index. `Bound` is the type of its first `sort` field. */
 export interface RangeOptions<Bound = unknown> extends RecordOptions {
   /**
    * Inclusive lower bound for the first `sort` field, or for the id if the index has none. Any
@@ -318,6 +318,7 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
    * @example
    * await users.update("u1", { city: "Oslo" });
    * await users.update("u1", ({ age }) => ({ age: age + 1 }));
+   * await users.update("u1", {}, { ttlMs: 60_000 }); // expires in a minute
    */
   update<Result, Ignores extends boolean | undefined = boolean | undefined>(
     id: Output["id"],
@@ -333,6 +334,7 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
 
   /**
    * Updates the record with these values in a unique index, or else inserts one, atomically.
+   * To insert or replace by id, use `put`.
    * @returns the new record
    * @throws KvError BAD_REQUEST if `insert` lacks those values, or as `insert` and `update` do
    * @example
@@ -375,6 +377,7 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
    * @example
    * const { items, next } = await users.list("byCity", { city: "Rome" }, { limit: 50 });
    * if (next) await users.list("byCity", { city: "Rome" }, { limit: 50, after: next });
+   * const thirties = await users.list("byCity", { city: "Rome" }, { from: 30, to: 40 });
    */
   list<Name extends keyof Indexes & string>(
     index: Name,
