@@ -12,7 +12,7 @@ export function closable<Item>(
   close: () => void,
 ): AsyncGenerator<Item, void, undefined> {
   const [finish, fail] = [generator.return.bind(generator), generator.throw.bind(generator)];
-  const methods: Pick<typeof generator, "return" | "throw"> = {
+  const methods: Pick<typeof generator, "return" | "throw"> & AsyncDisposable = {
     return(value) {
       close();
       return finish(value);
@@ -20,6 +20,10 @@ export function closable<Item>(
     throw(error: unknown) {
       close();
       return fail(error);
+    },
+    // The types of TypeScript promise it, but generators only have it from Node.js 24 on.
+    async [Symbol.asyncDispose]() {
+      await generator.return();
     },
   };
   // An assignment would throw where the prototype is frozen, as with `--frozen-intrinsics`.

@@ -125,21 +125,29 @@ test("it refuses what list refuses, and tx", async () => {
   await expect(pages.next()).rejects.toMatchObject({ code: "INVALID_VALUE" });
 });
 
-test.for(["return", "signal", "close"] as const)("%s ends a waiting loop, and frees its watches", async (how) => {
-  const users = await prepared({ indexes });
-  using closes = vi.spyOn(ChangeFeed.prototype, "close");
-  for (const hasPage of [false, true]) {
-    const ending = new AbortController();
-    const own = otherClient();
-    const pages = declared({ indexes }, own).watch("city", ROME, { signal: ending.signal });
-    if (hasPage) await pages.next();
-    const waiting = pages.next();
-    await { return: () => pages.return(), signal: async () => ending.abort(), close: () => own.close() }[how]();
-    expect([(await waiting).done, getEventListeners(ending.signal, "abort")]).toEqual([true, []]);
-  }
-  expect(closes).toHaveBeenCalledTimes(4);
-  expect((await users.watch("city", ROME, { signal: AbortSignal.abort() }).next()).done).toBe(true);
-});
+test.for(["return", "dispose", "signal", "close"] as const)(
+  "%s ends a waiting loop, and frees its watches",
+  async (how) => {
+    const users = await prepared({ indexes });
+    using closes = vi.spyOn(ChangeFeed.prototype, "close");
+    for (const hasPage of [false, true]) {
+      const ending = new AbortController();
+      const own = otherClient();
+      const pages = declared({ indexes }, own).watch("city", ROME, { signal: ending.signal });
+      if (hasPage) await pages.next();
+      const waiting = pages.next();
+      await {
+        dispose: () => (pages as Pages & AsyncDisposable)[Symbol.asyncDispose](),
+        return: () => pages.return(),
+        signal: async () => ending.abort(),
+        close: () => own.close(),
+      }[how]();
+      expect([(await waiting).done, getEventListeners(ending.signal, "abort")]).toEqual([true, []]);
+    }
+    expect(closes).toHaveBeenCalledTimes(4);
+    expect((await users.watch("city", ROME, { signal: AbortSignal.abort() }).next()).done).toBe(true);
+  },
+);
 
 test("a closed client refuses it", async () => {
   const closed = await open(":memory:", PATIENT);
