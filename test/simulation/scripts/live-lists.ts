@@ -84,6 +84,15 @@ export const LIVE_LIST_SCRIPTS: Scripts = {
     end();
   }),
 
+  // Each request is in time, but the filter's whole search is not.
+  "I13-search": watching("later", async ({ cluster, issues }) => {
+    await issues.insertMany(Array.from({ length: 150 }, (_, number) => ({ id: `b${number}`, ...ANN })));
+    await sleep(2_000);
+    cluster.delay(4_000, ({ from, message }) => from === CLIENT && message["op"] === "scan");
+    await issues.insert({ id: "c", ...ANN, open: true });
+    await sleep(25_000);
+  }),
+
   // As in a restore, the definition comes last.
   "I13-definition": watching("later", async (scene) => {
     const key = "issues:definition~00";

@@ -176,7 +176,9 @@ class LiveList implements Subscriber {
   /** @returns undefined unless the page differs from the last */
   async #read(changed: ReadonlySet<string>): Promise<RecordPage<Fields> | undefined> {
     this.#isStale = false; // before the read, so that a change during it causes another
-    const page = await readPage(this.#store, this.#queries, this.#query, this.#options);
+    // A later page would repeat a search that is too slow for ever.
+    const searchMs = this.#digest === undefined ? undefined : Infinity;
+    const page = await readPage(this.#store, this.#queries, this.#query, this.#options, searchMs);
     if (this.#isClosed) return undefined;
     this.#nextReadAtMs = monotonicMs() + LIVE_LIST_PAUSE_MS;
     // A record can go without its entries, as when an operator deletes its key.

@@ -41,14 +41,16 @@ export function recordsOf({ found, next }: DecodedPage): RecordPage<Fields> {
   return { items: [...found.values()].map(({ record }) => record), next };
 }
 
+/** @param searchMs How long a filter may search. Default: the timeout of a request. */
 export async function readPage(
   store: Store,
   queries: Queries,
   query: Query,
   options: PageOptions,
+  searchMs?: number,
 ): Promise<DecodedPage> {
   const { limit = LIST_LIMIT_DEFAULT, filter, timeoutMs = store.internals.explicitTimeoutMs } = options;
-  const deadline = new CallDeadline(store.internals.finder.takeover, { timeoutMs });
+  const deadline = new CallDeadline(store.internals.finder.takeover, { timeoutMs: searchMs ?? timeoutMs });
   const isWanted = selectorOf(options);
   const found: DecodedPage["found"] = new Map();
   let next: string | undefined; // set when the page is full
