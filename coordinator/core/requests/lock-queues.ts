@@ -1,7 +1,7 @@
 // Makes locks fair (U5): the clients that wait for a lock form a queue, and only the first one
 // tries it. A release wakes that one at once.
 //
-// This is only advice, as the conditional put still decides (shared/client/locks/lock.ts). So the queues
+// This is only advice, as the conditional put still decides (client/locks/lock.ts). So the queues
 // live in this process's memory, and form again after a failover.
 //
 // A request is answered after `LOCK_POLL_MS` at the latest. That lets the first waiter notice a
