@@ -101,7 +101,7 @@ interface Sum {
   readonly text: string;
 }
 
-function withCountersAsText(operations: readonly Operation[]): readonly Operation[] | string {
+function withCountersAsText(operations: readonly Operation[]): readonly WholeOperation[] | string {
   const invoked = new Map(operations.map((operation) => [operation.value, operation.invoked]));
   /** The increment that was answered with a number, if there is one. */
   const answered = new Map<string, string | undefined>();
@@ -114,6 +114,8 @@ function withCountersAsText(operations: readonly Operation[]): readonly Operatio
   }
   const numbers = [...answered].map(([number, last]) => ({ number, last, terms: termsOf(number) }));
   const sums = new Map<string, Sum>();
+  /** By the increment that stands first in a counter: the earliest expiry that the counter may have. */
+  const expiries = new Map<string | undefined, number>();
   for (const { number, last, terms } of numbers.sort((a, b) => a.terms.length - b.terms.length)) {
     if (new Set(terms).size < terms.length) return `an increment was counted twice: ${number} is ${terms.join(" + ")}`;
     const before = [...sums.values()].findLast((sum) => sum.terms.some((term) => terms.includes(term)));
@@ -122,6 +124,10 @@ function withCountersAsText(operations: readonly Operation[]): readonly Operatio
     const rank = (term: string): number => (term === last ? Infinity : (invoked.get(term) ?? 0));
     const added = terms.filter((term) => before?.terms.includes(term) !== true).sort((a, b) => rank(a) - rank(b));
     sums.set(number, { terms, text: [before?.text ?? "", ...added].join("+") });
+    if (before || added.length < 2) continue;
+    // No answer shows which of these has created the counter, and so has set its expiry.
+    const creators = operations.filter(({ value = "" }) => value !== last && added.includes(value));
+    expiries.set(added[0], Math.min(...creators.map(ownExpiry)));
   }
   const textOf = (number: string): string => sums.get(number)?.text ?? number;
   return operations.map((operation) => {
@@ -129,6 +135,7 @@ function withCountersAsText(operations: readonly Operation[]): readonly Operatio
     return {
       ...operation,
       ...(value !== undefined && { value: `+${value}` }),
+      ...(expiries.has(value) && { expiresFrom: expiries.get(value)! }),
       ...(expectedValue !== undefined && { expectedValue: textOf(expectedValue) }),
       ...(typeof result?.value === "string" && { result: { ...result, value: textOf(result.value) } }),
     };
@@ -163,6 +170,6 @@ function withExpiry(operations: readonly WholeOperation[]): readonly WholeOperat
   return operations.map((operation) => ({ ...operation, expiresFrom: expiresFrom(operation) }));
 }
 
-function ownExpiry({ invoked, lifetime = Infinity }: Operation): number {
-  return invoked + LIVES_AT_LEAST * lifetime;
+function ownExpiry({ invoked, lifetime = Infinity, expiresFrom }: WholeOperation): number {
+  return expiresFrom ?? invoked + LIVES_AT_LEAST * lifetime;
 }

@@ -289,6 +289,14 @@ describe("histories of one register that are not linearizable", () => {
   });
 });
 
+test("of two unknown increments, the later one may have created the counter with its lifetime", () => {
+  const increments = [unknown("increment", 0, { value: "1" }), unknown("increment", 10, { value: "3", lifetime: 100 })];
+  const verdictWith = (...reads: Operation[]) => verdictOf(checkHistory([...increments, get([20, 21], "4"), ...reads]));
+  expect(verdictWith(get([120, 121], null))).toBe("linearizable");
+  expect(verdictWith(get([104, 105], null))).toBe("violation");
+  expect(verdictWith(get([5, 6], "1"), get([120, 121], null))).toBe("violation");
+});
+
 describe("verdicts", () => {
   test("each key is checked by itself, and a violation names its key", () => {
     const other = [put([0, 1], "a"), get([2, 3], "a")].map((operation) => ({ ...operation, key: "other" }));
