@@ -92,6 +92,10 @@ export async function loadLibrary(): Promise<Library> {
 function offerOptions(): void {
   const adapters = readdirSync(path.join(BUILD, "shared/client/adapters")).filter((name) => name.endsWith(".ts"));
   const sources = [
+    // Up to 0.8.0.
+    "shared/client/options.ts",
+    "shared/client/collections/types.ts",
+    // Since then.
     "shared/client/values/options.ts",
     "shared/client/collections/model/types.ts",
     "shared/client/embedded/options.ts",
