@@ -14,8 +14,8 @@ const PROGRAM = `import { inspect } from "node:util";
 import { type } from "arktype";
 import * as v from "valibot";
 import { z } from "zod";
-import { Entry } from "./shared/client/entry.ts";
-import type { StandardSchema } from "./shared/client/schema.ts";
+import { Entry } from "./shared/client/values/entry.ts";
+import type { StandardSchema } from "./shared/client/values/schema.ts";
 import type { KvError } from "./shared/errors.ts";
 
 const entryOf = (value: unknown) => new Entry({ key: "order:1", version: "1.1", value: JSON.stringify(value) });
