@@ -39,7 +39,8 @@ test("concurrent commands share a stopped store, whichever ends first", async ()
   const ids = ["a", "b", "c", "d"];
   await foundBank(ids);
   await Promise.all(ids.map((id) => holdfast(`records accounts delete ${id}`)));
-  expect(await holdfast("records accounts check")).toBe(
+  const withoutProgress = (await holdfast("records accounts check")).replaceAll(/^check: .*\n/gm, "");
+  expect(withoutProgress).toBe(
     "Checked 1 record, and found 0 problems.\nNote: no schema has run. To use yours, add --schema <module>#<export>.\n",
   );
 });
