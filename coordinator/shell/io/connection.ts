@@ -96,7 +96,9 @@ export class CoordinatorConnection {
         const deadlineAtMs = monotonicMs() + (limitsOf(request).timeoutMs ?? FAILOVER_MS);
         const operation = { message: request, place: null, startedAtMs, deadlineAtMs, signal };
         const loop = new RetryLoop(operation, { finder: this.#finder, budget: this.#budget });
-        return (await loop.run({ session, after, error })) as AnswerTo<Op>;
+        // The first retry may use the same silent connection, which must not cost two attempts.
+        const isFree = error.code === "TIMEOUT";
+        return (await loop.run({ session, after, error, isFree })) as AnswerTo<Op>;
       }
       const { leader } = error.details;
       if (error.code !== "NOT_LEADER" || typeof leader !== "string") throw error;

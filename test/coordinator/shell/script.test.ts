@@ -297,6 +297,21 @@ describe("which process gets a command", () => {
   });
 
   test.each([
+    ["TIMEOUT LOST LOST", 0],
+    ["TIMEOUT LOST NO_QUORUM", 0],
+    ["TIMEOUT LOST LOST LOST", 4],
+    ["LOST LOST LOST", 4],
+  ])("a silent connection costs one of three attempts: after %s, a put exits with %i", async (codes, expected) => {
+    const cluster = clusterWithKeys(1);
+    const errors = codes.split(" ").map((code) => new KvError(code as KvError["code"], "not now"));
+    cluster.override = () => (errors.length > 0 ? Promise.reject(errors.shift()) : undefined);
+    const silent = { awaitsAnswer: true, giveUpIfSilent: async () => {} };
+    const connect = () => Promise.resolve(Object.assign(cluster.session(), silent));
+    const { status } = await runWords(["put", "a", "b"], { connect });
+    expect([status, errors]).toEqual([expected, []]);
+  });
+
+  test.each([
     ["leader", 3, 1],
     ["waiting", 3, 1],
     ["standby", 0, 2],

@@ -48,6 +48,8 @@ export interface FailedAttempt {
   /** A version that the leader had issued before this attempt was sent. */
   readonly after: string;
   readonly error: KvError;
+  /** It does not count towards the limit of attempts. */
+  readonly isFree?: boolean;
 }
 
 export class RetryLoop {
@@ -136,7 +138,7 @@ export class RetryLoop {
   }
 
   /** Returns when the operation may be sent again. Throws the caller's error if it may not. */
-  async #prepareRetry({ session, after, error }: FailedAttempt): Promise<void> {
+  async #prepareRetry({ session, after, error, isFree }: FailedAttempt): Promise<void> {
     const { finder, budget, scans } = this.#context;
     const { place } = this.#operation;
     // C3: it keeps its place until it leaves with this result, or an earlier retry would follow it.
@@ -158,6 +160,7 @@ export class RetryLoop {
     if (this.#operation.postpone?.() && isUnanswered) this.#attempts.resetCount();
     const awaitsStandby = this.#operation.graceMs !== undefined && finder.takeover.isCutOff;
     const decision = this.#attempts.failed(error, after, awaitsStandby);
+    if (isFree) this.#attempts.resetCount();
     if (decision.kind === "find leader") finder.notLeader(session, error.details["leader"]);
     if (decision.kind === "fail") throw decision.error;
     const isFirstMove = decision.kind === "find leader" && decision.times === 1;
