@@ -41,27 +41,29 @@ function shellAt(address: string): RunOptions {
 
 interface Proxy {
   readonly address: string;
-  /** Resolves when this many connections have lost a write, or its answer. */
+  /** Resolves when this many clients have lost a write, or its answer. */
   readonly hasLost: (count: number) => Promise<unknown>;
   readonly close: () => void;
 }
 
-/** Forwards each connection to the leader, up to its first write. */
+/** Forwards a client's connection to the leader, up to its first write. Its later ones work. */
 async function startProxy(loses: "request" | "answer"): Promise<Proxy> {
   const sockets: Socket[] = [];
-  const lost = new Set<Socket>();
+  const lost = new Set<string>();
   const server = createServer((shell) => {
     const leader = dial(Number(cluster.address.split(":")[1]), "127.0.0.1");
+    let client = "";
     let hasWritten = false;
     sockets.push(shell, leader);
     createInterface({ input: shell })
       .on("error", () => leader.destroy())
       .on("line", (line) => {
-        hasWritten ||= /"op":"(put|delete|increment|append|expire|atomic)"/.test(line);
-        if (hasWritten && loses === "request") lost.add(shell);
+        client ||= (JSON.parse(line) as { clientId: string }).clientId;
+        hasWritten ||= !lost.has(client) && /"op":"(put|delete|increment|append|expire|atomic)"/.test(line);
+        if (hasWritten && loses === "request") lost.add(client);
         else leader.write(`${line}\n`);
       });
-    leader.on("data", (chunk) => (hasWritten ? lost.add(shell) : shell.write(chunk)));
+    leader.on("data", (chunk) => (hasWritten ? lost.add(client) : shell.write(chunk)));
     for (const socket of [shell, leader]) socket.on("error", () => socket.destroy());
   }).listen(0, "127.0.0.1");
   await once(server, "listening");
@@ -161,7 +163,10 @@ test.each(["request", "answer"] as const)("C8: each write is applied once if its
   expect([code, JSON.parse(stdout)]).toMatchObject([0, { status: "ok", key: "visits", value: "1", applied: true }]);
   const printed = await Promise.all(running);
   for (const [index, { key, output, after }] of all.entries()) {
-    expect(printed[index], key).toMatchObject({ status: 0, output: expect.stringMatching(output) as string });
+    expect(printed[index], `${key}: ${printed[index]?.errors}`).toMatchObject({
+      status: 0,
+      output: expect.stringMatching(output) as string,
+    });
     expect((await kv.get(key))?.text(), key).toBe(after);
   }
   expect((await kv.get(`${loses}/visits`))?.text()).toBe("1");
