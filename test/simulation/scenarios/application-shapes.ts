@@ -233,7 +233,7 @@ function erasing(random: Random): Scenario {
   return { ...streaming(random), applications };
 }
 
-/** Two releases use a collection while its indexes change, and SQLite judges them (I1–I12). */
+/** Two releases use a collection while its indexes change, and SQLite judges them (I1–I13). */
 function collections(random: Random): Scenario {
   const timeoutMs = pick(random, [400, 2_000]);
   const pageKeys = constantId("shared/client/collections/store/walk.ts", "PAGE_KEYS");

@@ -12,7 +12,7 @@ import { Viewer } from "./viewer.ts";
 
 const LISTS_PER_DEPLOY = 2;
 const START_MS_MAX = 100;
-/** Faults continue meanwhile, and an expired record has to wait for its sweep. */
+/** Faults have to heal, and an expired record has to wait for its sweep. */
 const COMPARISONS_MAX = 120;
 const COMPARE_EVERY_MS = 250;
 
@@ -26,6 +26,7 @@ interface Live {
 export class LiveLists {
   /** How many pages with records were compared. */
   compared = 0;
+  readonly #world: World;
   readonly #random: Random;
   readonly #programs: Programs;
   readonly #instances: readonly Instance[];
@@ -33,6 +34,7 @@ export class LiveLists {
   readonly #lists = new Set<Live>();
 
   constructor(world: World, instances: readonly Instance[], tenants: readonly (string | undefined)[]) {
+    this.#world = world;
     this.#random = world.stream("live lists");
     this.#programs = new Programs(this.#random);
     this.#instances = instances;
@@ -54,8 +56,11 @@ export class LiveLists {
     }
   }
 
+  /** A further fault would hide a missed change, because a reconnect wakes every list. */
   async compare(): Promise<void> {
+    this.#world.areFaultsPaused = true;
     await Promise.all([...this.#lists].map((list) => this.#compare(list)));
+    this.#world.areFaultsPaused = false;
   }
 
   async #compare(list: Live): Promise<void> {
