@@ -14,6 +14,7 @@ import {
   type ScanPageOptions,
 } from "../values/options.ts";
 import { onAbort } from "../waits/abort.ts";
+import { Sequence } from "../waits/sequence.ts";
 import { withPrefix } from "./prefix.ts";
 import type { OperationRunner } from "./operation.ts";
 import { type ScanPage, toPage } from "./results.ts";
@@ -49,9 +50,7 @@ export class Scan implements AsyncGenerator<Item, void, undefined> {
   #isClosed = false;
   /** Cancels the request for a page. */
   #reading: AbortController | undefined;
-  /** The calls that have not ended, and the last of them. */
-  #calls = 0;
-  #lastCall: Promise<Step> | undefined;
+  readonly #calls = new Sequence();
 
   static {
     // For `await using`, and whatever else this version of Node.js gives to generators.
@@ -69,7 +68,7 @@ export class Scan implements AsyncGenerator<Item, void, undefined> {
   }
 
   next(): Promise<Step> {
-    return this.#calls === 0 && !this.#needsPage ? Promise.resolve(this.#take()) : this.#inTurn(() => this.#take());
+    return this.#calls.isIdle && !this.#needsPage ? Promise.resolve(this.#take()) : this.#inTurn(() => this.#take());
   }
 
   return(value?: void | PromiseLike<void>): Promise<Step> {
@@ -99,19 +98,15 @@ export class Scan implements AsyncGenerator<Item, void, undefined> {
 
   /** Answers after all earlier calls, and once there is an item or the scan has ended. */
   #inTurn(answer: () => Step | Promise<Step>): Promise<Step> {
-    const run = async (): Promise<Step> => {
+    return this.#calls.run(async () => {
       try {
         while (this.#needsPage) this.#turnTo(await this.#readPage());
       } catch (error) {
         this.#left = 0;
         if (!this.#isClosed) throw error;
-      } finally {
-        this.#calls--;
       }
       return answer();
-    };
-    const earlier = this.#calls++ > 0 ? this.#lastCall : undefined;
-    return (this.#lastCall = earlier ? earlier.then(run, run) : run());
+    });
   }
 
   #turnTo({ keys, entries, cursor }: ScanPage): void {
