@@ -176,7 +176,7 @@ class LiveList implements Subscriber {
   /** @returns undefined unless the page differs from the last */
   async #read(changed: ReadonlySet<string>): Promise<RecordPage<Fields> | undefined> {
     this.#isStale = false; // before the read, so that a change during it causes another
-    // A later page would repeat a search that is too slow for ever.
+    // A later page is retried after a timeout, so with a deadline a slow filter would never finish.
     const searchMs = this.#digest === undefined ? undefined : Infinity;
     const page = await readPage(this.#store, this.#queries, this.#query, this.#options, searchMs);
     if (this.#isClosed) return undefined;

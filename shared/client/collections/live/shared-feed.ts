@@ -56,7 +56,7 @@ export class SharedFeed implements FeedListener {
   /** Replaces the subjects that the subscriber had. */
   subscribe(subscriber: Subscriber, subjects: readonly string[]): void {
     this.#dropSubjects(subscriber);
-    this.#indexes.set(JSON.stringify(subscriber.index), subscriber.index);
+    if (!this.#subjectsOf.has(subscriber)) this.#indexes.set(JSON.stringify(subscriber.index), subscriber.index);
     this.#subjectsOf.set(subscriber, subjects);
     for (const subject of subjects) this.#bySubject.add(subject, subscriber);
   }
