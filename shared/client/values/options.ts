@@ -225,7 +225,10 @@ export interface ReadOptions {
 }
 
 export interface LockOptions {
-  /** The length of the lease, in ms: if the holder dies, it expires after this. Default: 10,000. */
+  /**
+   * The length of the lease, in ms: if the holder dies, it expires after this. At least 1,000.
+   * Default: 10,000.
+   */
   readonly ttlMs?: number | undefined;
   /** How long to wait if another client holds the lock, in ms. Default: 0. */
   readonly waitMs?: number | undefined;
