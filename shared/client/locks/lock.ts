@@ -15,7 +15,7 @@ import { DEADLINE_MS_MAX, LOCK_POLL_MS } from "../../limits.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { parsePair } from "../../model/record.ts";
 import { clearTimeout, setTimeout, TIMER_MS_MAX } from "../../process/timers.ts";
-import type { DeleteOptions, LockOptions, PutOptions } from "../values/options.ts";
+import { type DeleteOptions, type LockOptions, numberOrKind, type PutOptions } from "../values/options.ts";
 import { isFinal, isRetryable } from "../requests/retries/retry-transient.ts";
 import { type Deadline, pause, remainingMs } from "../waits/deadline.ts";
 import { type TestClock, testClockOf } from "../requests/test-clock.ts";
@@ -205,7 +205,7 @@ export function checkTimes({ ttlMs = TTL_MS_DEFAULT, waitMs = 0 }: LockOptions):
   if (ttlMs < TTL_MS_MIN)
     throw new KvError("BAD_REQUEST", `ttlMs of a lock must be at least ${TTL_MS_MIN}, not ${ttlMs}; nothing was sent`);
   if (!(Number.isFinite(waitMs) && waitMs >= 0))
-    throw new KvError("BAD_REQUEST", `waitMs must be a number of ms, not ${String(waitMs)}; nothing was sent`);
+    throw new KvError("BAD_REQUEST", `waitMs must be a number of ms, not ${numberOrKind(waitMs)}; nothing was sent`);
 }
 
 /**

@@ -16,6 +16,7 @@ import {
   type Conditions,
   type CounterOptions,
   NO_OPTIONS,
+  numberOrKind,
 } from "../values/options.ts";
 import type { Committed } from "../requests/results.ts";
 import type { NewMessage } from "../streams/format.ts";
@@ -140,7 +141,7 @@ export class Atomic {
     this.#checkIsOpen();
     checkKey(key);
     if (typeof by !== "bigint" && !Number.isSafeInteger(by))
-      throw new KvError("BAD_REQUEST", `by must be a whole number, not ${String(by)}; nothing was sent`);
+      throw new KvError("BAD_REQUEST", `by must be a whole number, not ${numberOrKind(by)}; nothing was sent`);
     const { ttlMs, ...bounds } = knownOptions("increment in a transaction", options, ["ttlMs", "min", "max"]);
     checkOptions("increment", { ttlMs });
     this.#changes.push({ op: "increment", key, by: String(by), ...wireBounds(bounds), ...(ttlMs && { ttlMs }) });

@@ -381,9 +381,9 @@ export function checkScan(
   checkTimeout(timeoutMs);
   if (prefix !== undefined && prefix !== "") checkKey(prefix);
   if (pageKeys !== undefined && !(Number.isInteger(pageKeys) && pageKeys >= 1 && pageKeys <= SCAN_LIMIT_MAX))
-    throw bad(`pageKeys must be a whole number from 1 to ${SCAN_LIMIT_MAX}, not ${String(pageKeys)}`);
+    throw bad(`pageKeys must be a whole number from 1 to ${SCAN_LIMIT_MAX}, not ${numberOrKind(pageKeys)}`);
   if (limit !== undefined && !(Number.isInteger(limit) && limit >= 1))
-    throw bad(`limit must be a whole number from 1 on, not ${String(limit)}`);
+    throw bad(`limit must be a whole number from 1 on, not ${numberOrKind(limit)}`);
   for (const name of ["from", "to", "cursor"] as const) {
     const { [name]: text = "" } = options;
     if (typeof text !== "string") throw bad(`${name} must be text, not ${kindOf(text)}`);
@@ -555,6 +555,11 @@ function hintFor(value: unknown): string {
 
 export function kindOf(value: unknown): string {
   return value === null ? "null" : typeof value;
+}
+
+/** For messages. Text such as "2" must not look like the number. */
+export function numberOrKind(value: unknown): string {
+  return typeof value === "number" ? String(value) : kindOf(value);
 }
 
 function bad(message: string): KvError {

@@ -77,6 +77,7 @@ export function cursorAt({ number }: StoredIndex, sortKey: string): string {
 export function parseCursor(cursor: string): { readonly indexNumber: number; readonly sortKey: string } {
   const [, number, encoded = ""] = /^(\d+)\.([\w-]+)$/.exec(cursor) ?? [];
   const sortKey = Buffer.from(encoded, "base64url").toString();
-  if (!sortKey.endsWith("#")) throw badRequest("after must be the next of a page, or undefined for the first page");
+  if (!sortKey.endsWith("#"))
+    throw badRequest("after is not a valid cursor: pass the previous page's `next`, or leave it out");
   return { indexNumber: Number(number), sortKey };
 }
