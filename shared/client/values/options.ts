@@ -157,7 +157,7 @@ export interface ScanOptions {
   readonly pageKeys?: number | undefined;
   /** The timeout of each page, in ms. */
   readonly timeoutMs?: number | undefined;
-  /** Aborts the scan. */
+  /** Aborts the requests for pages. The loop still gets the rest of a page that has arrived. */
   readonly signal?: AbortSignal | undefined;
 }
 

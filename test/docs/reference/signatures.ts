@@ -18,7 +18,8 @@ export function typeText(type: Type | undefined, generics: readonly Reflection[]
       const standIn = generic?.type ?? generic?.default;
       if (standIn && String(standIn) !== "unknown" && standIn.type !== "reference") return text(standIn);
       if (name === "NoInfer") return text(given[0]);
-      if (/(?:Generator|Iterable)$/.test(name)) return `${name}<${text(given[0])}>`;
+      if (name.endsWith("Generator")) return `${name}<${given.slice(0, 2).map(text).join(", ")}>`;
+      if (name.endsWith("Iterable")) return `${name}<${text(given[0])}>`;
       if (given.length === 0 || name === "Uint8Array" || DERIVED.test(name)) return name;
       return `${name}<${given.map(text).join(", ")}>`;
     }

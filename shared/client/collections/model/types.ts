@@ -27,7 +27,8 @@ export interface CollectionOptions<Input, Output, Indexes, Unique> {
   readonly version?: number | undefined;
   /**
    * Gets the INVALID_VALUE of each stored record that `list`, `iterate` or `all` meets, with its
-   * `details.id`. They await it, and pass over the record. By default they throw, as `get` does.
+   * `details.id`. These methods await your callback, and then skip the record. By default they
+   * throw, as `get` does.
    */
   readonly onInvalid?: ((error: KvError) => unknown) | undefined;
 }
@@ -108,7 +109,7 @@ export type IndexBound<Output, Index> = Index extends { readonly sort: readonly 
 
 /**
  * The schema's input, with an optional id. A field that the schema converts also takes its output,
- * such as a Date. An input of `unknown`, as in `z.coerce` and `z.preprocess`, takes only that.
+ * such as a Date. With `z.coerce` or `z.preprocess`, TypeScript accepts only the output type.
  */
 export type NewRecord<Input, Output = Input> = (unknown extends Input ? Output : Input) extends infer Member
   ? Member extends unknown
@@ -274,11 +275,12 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
    *
    * It is not atomic. It stops at the first record that is refused, or at a commit whose outcome is
    * unknown. Whatever the error's `outcome` says, the first `details.inserted` records of your
-   * input are stored, so resume after those.
+   * input are stored. Correct or drop the refused record, and resume after the stored ones.
    *
    * Some later records may be stored, too: `details.storedIds` names those that are, and
    * `details.unknownIds` those that may be. Delete them before you resume, or leave them out if
-   * your records have their own ids.
+   * your records have their own ids. In TypeScript, cast the details:
+   * `error.details as { inserted: number; storedIds: string[]; unknownIds: string[] }`.
    *
    * If your source throws, you get its error, and all records that it has yielded are stored.
    * `kv.close` waits for an array or a synchronous generator, but stops a stream.
@@ -416,8 +418,8 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
   // A wrapper such as `(index, where, options) => …` only gets its types if all three signatures
   // have the same type parameter, and take that many arguments.
   /**
-   * Counts the records of this tenant, or those without one. It searches all slots, so counting an
-   * index without `by` is faster.
+   * Counts the records that `all` yields. It searches all slots, so counting an index
+   * without `by` is faster.
    * @example
    * const total = await users.count();
    */
@@ -444,15 +446,16 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
   ): Promise<number>;
 
   /**
-   * Yields the records of this tenant, or those without one, in no particular order.
+   * Yields all records, in no particular order. On `users.tenant(name)`, those are the tenant's
+   * records. On `users`, they are the records that have no tenant.
    * @example
    * for await (const user of users.all()) console.log(user.email);
    */
   all(options?: CommitOptions): AsyncGenerator<Output, void, undefined>;
 
   /**
-   * Deletes the records of this tenant, or those without one. Each is deleted in its own
-   * transaction, so stop their writers first.
+   * Deletes the records that `all` yields. Each is deleted in its own transaction, so stop their
+   * writers first.
    * @example
    * await users.tenant("acme").clear();
    */
