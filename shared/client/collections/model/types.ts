@@ -418,8 +418,8 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
   // A wrapper such as `(index, where, options) => …` only gets its types if all three signatures
   // have the same type parameter, and take that many arguments.
   /**
-   * Counts the records that `all` yields. It searches all slots, so counting an index
-   * without `by` is faster.
+   * Counts one tenant's records, or the records that have no tenant. It searches all slots, so
+   * counting an index without `by` is faster.
    * @example
    * const total = await users.count();
    */
@@ -454,8 +454,8 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
   all(options?: CommitOptions): AsyncGenerator<Output, void, undefined>;
 
   /**
-   * Deletes the records that `all` yields. Each is deleted in its own transaction, so stop their
-   * writers first.
+   * Deletes one tenant's records, or the records that have no tenant. Each is deleted in its own
+   * transaction, so stop their writers first.
    * @example
    * await users.tenant("acme").clear();
    */
