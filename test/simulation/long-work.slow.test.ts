@@ -1,6 +1,6 @@
 // Work that outlasts tombstones ends right, while its own keys are deleted and purged (N9, W14).
 //
-// Time is scaled: tombstones last for two seconds, and small, slow pages stand for a large store.
+// Time is scaled: tombstones last for five seconds, and small, slow pages stand for a large store.
 import { afterEach, describe, expect, test } from "vitest";
 import { FOLLOW_KEY } from "../../coordinator/backup/checkpoint.ts";
 import { ClusterSink } from "../../coordinator/backup/cluster-sink.ts";
@@ -23,7 +23,8 @@ import { finderOf, MemorySink } from "./workloads/memory-sink.ts";
 import { Process } from "./world/process.ts";
 import { between, chance } from "./world/random.ts";
 
-const GRACE_MS = 2_000;
+/** The leader takes a purge of the last few seconds for lost copies, and resets its watchers (W4). */
+const GRACE_MS = 5_000;
 const IDS = Array.from({ length: 120 }, (_, index) => `order:${index}`);
 const SEEDS = Array.from({ length: LONG ? 20 : 2 }, (_, index) => SEED + index);
 
@@ -62,7 +63,7 @@ async function play(seed: number, use: (scene: Scene) => Promise<void>): Promise
       const startedAt = world.timers.now;
       const speedUps = [
         cluster.delay(between(world.random, 150, 300), step("list")),
-        cluster.delay(1_500, step("pull")),
+        cluster.delay(2_500, step("pull")),
       ];
       const working = work().then(() => true);
       while (!(await Promise.race([working, sleep(700)]))) {
