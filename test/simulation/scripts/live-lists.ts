@@ -84,6 +84,28 @@ export const LIVE_LIST_SCRIPTS: Scripts = {
     end();
   }),
 
+  // While the loop is busy, another call learns of a prune. Then the list's own read times out.
+  "I13-dropped": {
+    run: (cluster) =>
+      withClient(cluster, async (kv) => {
+        const issues = issuesOf(kv);
+        await issues.prepare();
+        await using viewer = new Viewer(issues.watch("owner", ANN), 5_000);
+        await sleep(1_000);
+        await createCollection(kv, "issues", { schema: schemaOf("old") }).prune();
+        await Promise.allSettled([issues.list("owner", ANN)]);
+        const end = cluster.drop(
+          ({ from, message }) => from === CLIENT && JSON.stringify(message).includes(":definition~"),
+        );
+        await sleep(20_000);
+        end();
+        await sleep(SETTLE_MS);
+        return viewer.error?.code;
+      }),
+    withRule: "NOT_READY",
+    withoutRule: "TIMEOUT",
+  },
+
   // Each request is in time, but the filter's whole search is not.
   "I13-search": watching("later", async ({ cluster, issues }) => {
     await issues.insertMany(Array.from({ length: 150 }, (_, number) => ({ id: `b${number}`, ...ANN })));

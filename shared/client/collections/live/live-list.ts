@@ -157,9 +157,12 @@ class LiveList implements Subscriber {
         const page = await this.#readInTurn(LATER_PAGES, Infinity);
         if (page) return page;
       } catch (error) {
-        if (!isRetryable(error) || isFinal(error) || this.#store.definition.hasDropped(this.index)) throw error;
-        // A restore or a build is under way, and the new definition will wake the list.
-        if (error.code === "NOT_READY") continue;
+        if (!isRetryable(error) || isFinal(error)) throw error;
+        if (error.code === "NOT_READY") {
+          if (this.#store.definition.hasDropped(this.index)) throw error;
+          // A restore or a build is under way, and the new definition will wake the list.
+          continue;
+        }
         this.#isStale = true;
         this.#nextReadAtMs = monotonicMs() + backoffMs(++failures);
       }
