@@ -12,6 +12,7 @@ import {
   checkIsCommitted,
   checkKey,
   checkOptions,
+  checkText,
   type CommitOptions,
   type Conditions,
   type CounterOptions,
@@ -86,6 +87,7 @@ export class Atomic {
     if (wanted !== null && (typeof wanted !== "string" || wanted === ""))
       throw new KvError("BAD_REQUEST", "check needs a version that get or put returned, or null; nothing was sent");
     checkIsCommitted(wanted);
+    checkText(wanted ?? "", "the version");
     this.#checks.push({ key, version: wanted });
     return this;
   }

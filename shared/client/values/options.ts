@@ -296,6 +296,15 @@ export function checkOptions(
       `ttlMs must be a whole number of ms, from 1 to ten years, not ${typeof ttlMs === "number" ? ttlMs : kindOf(ttlMs)}`,
     );
   checkCombination(options, consistency);
+  checkTexts(options);
+}
+
+/** The leader cannot read a line with invalid text, so all calls in that line would time out. */
+function checkTexts(options: object): void {
+  for (const name in options) {
+    const given: unknown = options[name as keyof object];
+    if (typeof given === "string") checkText(given, name);
+  }
 }
 
 /** @throws KvError BAD_REQUEST */
