@@ -9,6 +9,7 @@ import { knownOptions } from "../warnings/warnings.ts";
 import { toJson } from "../values/json.ts";
 import {
   type ChangeOptions,
+  checkIncrement,
   checkIsCommitted,
   checkKey,
   checkOptions,
@@ -17,7 +18,6 @@ import {
   type Conditions,
   type CounterOptions,
   NO_OPTIONS,
-  numberOrKind,
 } from "../values/options.ts";
 import type { Committed } from "../requests/results.ts";
 import type { NewMessage } from "../streams/format.ts";
@@ -142,8 +142,7 @@ export class Atomic {
   increment(key: string, by: number | bigint = 1, options?: CounterOptions): this {
     this.#checkIsOpen();
     checkKey(key);
-    if (typeof by !== "bigint" && !Number.isSafeInteger(by))
-      throw new KvError("BAD_REQUEST", `by must be a whole number, not ${numberOrKind(by)}; nothing was sent`);
+    checkIncrement(by);
     const { ttlMs, ...bounds } = knownOptions("increment in a transaction", options, ["ttlMs", "min", "max"]);
     checkOptions("increment", { ttlMs });
     this.#changes.push({ op: "increment", key, by: String(by), ...wireBounds(bounds), ...(ttlMs && { ttlMs }) });

@@ -292,9 +292,7 @@ export function checkOptions(
     throw bad(`consistency must be one of ${LEVELS.join(", ")}, not ${JSON.stringify(consistency)}`);
   checkTimeout(timeoutMs);
   if (ttlMs !== undefined && ttlMs !== null && !(Number.isInteger(ttlMs) && ttlMs >= 1 && ttlMs <= TTL_MS_MAX))
-    throw bad(
-      `ttlMs must be a whole number of ms, from 1 to ten years, not ${typeof ttlMs === "number" ? ttlMs : kindOf(ttlMs)}`,
-    );
+    throw bad(`ttlMs must be a whole number of ms, from 1 to ten years, not ${numberOrKind(ttlMs)}`);
   checkCombination(options, consistency);
   checkTexts(options);
 }
@@ -308,11 +306,17 @@ function checkTexts(options: object): void {
 }
 
 /** @throws KvError BAD_REQUEST */
+export function checkIncrement(by: number | bigint): void {
+  if (typeof by !== "bigint" && !Number.isSafeInteger(by))
+    throw bad(`by must be a whole number, not ${numberOrKind(by)}`);
+}
+
+/** @throws KvError BAD_REQUEST */
 export function checkConnect(options: ConnectOptions): void {
   checkOptions("connect", options);
   const { connectTimeoutMs: ms = 1 } = options;
   if (typeof ms === "number" && ms >= 1) return;
-  throw bad(`connectTimeoutMs must be a number from 1 to Infinity, not ${typeof ms === "number" ? ms : kindOf(ms)}`);
+  throw bad(`connectTimeoutMs must be a number from 1 to Infinity, not ${numberOrKind(ms)}`);
 }
 
 /** The `version` of an entry that a transaction has only buffered. No server would parse it. */
@@ -447,7 +451,7 @@ export function checkRead(options: ReadOptions): void {
   const { after, last, wait = true } = options;
   for (const [name, number] of Object.entries({ after, last })) {
     if (number === undefined || (Number.isSafeInteger(number) && number >= 0)) continue;
-    throw bad(`${name} must be a whole number from 0 on, not ${typeof number === "number" ? number : kindOf(number)}`);
+    throw bad(`${name} must be a whole number from 0 on, not ${numberOrKind(number)}`);
   }
   if (after !== undefined && last !== undefined) throw bad("use either after or last, not both");
   if (typeof wait !== "boolean") throw bad(`wait must be true or false, not ${kindOf(wait)}`);
