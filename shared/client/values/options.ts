@@ -294,14 +294,21 @@ export function checkOptions(
   if (ttlMs !== undefined && ttlMs !== null && !(Number.isInteger(ttlMs) && ttlMs >= 1 && ttlMs <= TTL_MS_MAX))
     throw bad(`ttlMs must be a whole number of ms, from 1 to ten years, not ${numberOrKind(ttlMs)}`);
   checkCombination(options, consistency);
-  checkTexts(options);
+  checkFitsJson(options);
 }
 
-/** The leader cannot read a line with invalid text, so all calls in that line would time out. */
-function checkTexts(options: object): void {
+const FLAGS: readonly string[] = ["keepTtl", "ifAbsent", "ifPresent", "found", "previous"];
+
+/**
+ * The leader validates flags and versions. But a line that cannot be encoded or decoded would fail
+ * all its calls.
+ */
+function checkFitsJson(options: object): void {
   for (const name in options) {
     const given: unknown = options[name as keyof object];
     if (typeof given === "string") checkText(given, name);
+    if (typeof given === "bigint" && given !== 0n && FLAGS.includes(name))
+      throw bad(`${name} must be true or false, not bigint`);
   }
 }
 
