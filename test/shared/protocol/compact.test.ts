@@ -101,6 +101,7 @@ test("puts and gets of a client share one timeout", () => {
       { id: 8, op: "get", key: "k", ...time },
       { id: 9, op: "put", key: "k", value: { base64: "AAEC" }, operation: "", ttlMs: 50, ...time },
     ],
+    invalid: [],
   });
   const { ops } = parseCoordinatorRequest({ ...line, timeoutMs: undefined }, 100) as ClientBatchRequest;
   expect(ops.map(({ timeoutMs }) => timeoutMs)).toEqual([2_000, 2_000, 2_000]);
