@@ -3,6 +3,7 @@
 // slot (M7).
 
 import type { NodeId } from "../../../shared/model/record.ts";
+import type { OperationChange } from "../../../shared/protocol/topology-changes.ts";
 import type { Epoch } from "../epoch.ts";
 import { staleAdvice } from "./stale-advice.ts";
 import { type Move, sealsNeeded } from "./steps.ts";
@@ -20,6 +21,16 @@ export interface SortedMoves {
 export interface LostSlots {
   readonly count: number;
   readonly nodes: ReadonlySet<NodeId>;
+}
+
+/**
+ * M7: a replacement must not empty a node that is back. It is not cancelled at once, or a node in a
+ * crash loop would never be replaced.
+ */
+export function whyPaused({ peers }: Nodes, change: OperationChange): string | undefined {
+  if (change.op !== "replace" || change.as === "up") return undefined;
+  const hasReturned = peers.get(change.node)?.up === true;
+  return hasReturned ? `node ${change.node} answers again` : undefined;
 }
 
 /**

@@ -43,6 +43,10 @@ function drainsB({ message }: Passing): boolean {
   return decodeState(String(message["state"])).slots.every(({ members }) => members.every((id) => id !== "B"));
 }
 
+function queuesOperation({ message }: Passing): boolean {
+  return message["op"] === "accept" && decodeState(String(message["state"])).operations.length > 0;
+}
+
 export const REJOIN_SCRIPTS: Scripts = {
   // B and C start without their volumes. The operator stops both, and mounts one after the other.
   M10: {
@@ -76,6 +80,23 @@ export const REJOIN_SCRIPTS: Scripts = {
     },
     withRule: ["kept", "ABC"],
     withoutRule: ["emptied", "ABC"],
+  },
+
+  // Slots with two copies are about to do without B, when it returns.
+  "M7-returned": {
+    copies: 2,
+    run(cluster) {
+      const { world } = cluster;
+      world.crashNode(B);
+      const release = cluster.hold(queuesOperation);
+      cluster.runUntilSent(queuesOperation);
+      world.startNode(B);
+      cluster.runUntilSent(step("roles"));
+      release();
+      return fateOf(cluster, B);
+    },
+    withRule: "kept",
+    withoutRule: "emptied",
   },
 
   "M10-refill": {
