@@ -1,4 +1,5 @@
 // Scripted scenarios for listings that meet a write which only one replica has (C12, C16, W3).
+import type { ScannedEntry } from "../../../shared/protocol/client-messages.ts";
 import { Watchers } from "../workloads/watchers.ts";
 import { A, B, C, FIRST, type ScriptedCluster, type Scripts, step, writes } from "./script.ts";
 
@@ -42,6 +43,19 @@ export const SCAN_SCRIPTS: Scripts = {
     run: (cluster) => listOrphan(cluster, () => cluster.must({ op: "scan", prefix: "user~" })["keys"]),
     withRule: [[], "NOT_FOUND"],
     withoutRule: [[], "kept"],
+  },
+
+  // The value needs 0.8 s from a node to the leader.
+  "C12-large": {
+    bytesPerMs: 1_000,
+    run(cluster) {
+      const value = "x".repeat(800_000);
+      cluster.put(value, { key: KEY, timeoutMs: 10_000 });
+      const { code, entries } = cluster.ask({ op: "scan", prefix: "user~", values: true, timeoutMs: 10_000 });
+      return code ?? (entries as ScannedEntry[]).map((entry) => entry.value === value);
+    },
+    withRule: [true],
+    withoutRule: "NO_QUORUM",
   },
 
   "C16-hints": {
