@@ -47,6 +47,17 @@ test("threads share it, too", async () => {
   expect(output).toBe("80");
 });
 
+test("guests reach a holder that accepts connections more slowly than they retry", async () => {
+  const block = "Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 300)";
+  await idleProcess(`${OPEN} setInterval(() => ${block}, 1).unref();`);
+  const output = await runApplication(
+    `const clients = await Promise.all(Array.from({ length: 12 }, () => open({ shared: true })));
+     await Promise.all(clients.map((kv) => kv.increment("count")));
+     console.log((await clients[0].get("count")).text());`,
+  );
+  expect(output).toBe("12");
+});
+
 test("when the holder is killed, a watch and a stream's reader resume", async () => {
   const holder = await idleProcess(`${OPEN} await kv.put("a", "1"); await kv.stream("feed").add("one");`);
   const guest = startApplication(
