@@ -17,6 +17,8 @@ export interface Caller {
   applied?(): Promise<number | undefined>;
   /** Whether each call must have another result. */
   readonly isDistinct?: true;
+  /** The errors after which an adapter may have repeated its write, without telling its caller. */
+  readonly hiddenErrors?: readonly Error[];
   close?(): Promise<void>;
 }
 
@@ -42,6 +44,18 @@ function plusOne(item: Item): Item {
 
 async function counted(kv: KvClient): Promise<number> {
   return Number((await kv.get("count"))?.text());
+}
+
+/** @returns a list that gets the errors of this client's increments from now on */
+function errorsOfIncrements(kv: KvClient): Error[] {
+  const errors: Error[] = [];
+  const increment = kv.increment.bind(kv);
+  kv.increment = ((...given: Parameters<typeof increment>) => {
+    const result = increment(...given);
+    result.catch((error: Error) => errors.push(error));
+    return result;
+  }) as typeof increment;
+  return errors;
 }
 
 /** A write waits for the previous one, but a read is concurrent with both. */
@@ -144,11 +158,13 @@ export const EVERYDAY_CALLS: Readonly<Record<string, (kv: KvClient, client: numb
     return { call: () => queue.add("job", {}), applied: () => queue.getWaitingCount(), close: () => queue.close() };
   },
   "rate limit": (kv) => {
+    const hiddenErrors = errorsOfIncrements(kv);
     const store = new RateLimitStore(kv);
     store.init({ windowMs: 3_600_000 });
     return {
       call: async () => (await store.increment("ann")).totalHits,
       applied: async () => (await store.get("ann"))?.totalHits,
+      hiddenErrors,
       isDistinct: true,
     };
   },

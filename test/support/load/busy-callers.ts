@@ -49,6 +49,10 @@ export class BusyCallers implements AsyncDisposable {
   async stop(): Promise<Verdict> {
     this.#isStopped = true;
     await this.#running;
+    for (const { callers, errors } of this.#kinds)
+      errors.push(
+        ...callers.flatMap(({ hiddenErrors = [] }) => hiddenErrors).filter((error) => !errors.includes(error)),
+      );
     return {
       calls: this.#kinds.reduce((sum, { begun }) => sum + begun, 0),
       errors: this.#kinds.flatMap(({ name, errors }) => errors.map(({ message }) => `${name}: ${message}`)),
