@@ -39,10 +39,9 @@ function backUp(cluster: ScriptedCluster, meanwhile?: () => void): Promise<unkno
   if (meanwhile) cluster.world.timers.after(3 * GRACE_MS, meanwhile);
   const sink = new MemorySink();
   const count = (): number => Object.keys(sink.marked).filter((key) => key.startsWith(PREFIX)).length;
-  const backup = new OneOffBackup(sink);
   return withClient(
     cluster,
-    (kv) => backup.run(finderOf(kv), () => {}).then(count, ({ code }: KvError) => code),
+    (kv) => new OneOffBackup(sink).run(finderOf(kv), () => {}).then(count, ({ code }: KvError) => code),
     600_000,
   );
 }
