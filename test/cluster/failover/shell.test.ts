@@ -11,6 +11,7 @@ import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
 import { shellOptions } from "../../../coordinator/cli/connect.ts";
 import { parseInvocation } from "../../../coordinator/cli/flags.ts";
 import { COMMANDS } from "../../../coordinator/shell/commands/catalogue.ts";
+import "../../../coordinator/shell/io/records/run.ts"; // loading it later would block the proxy while shells connect
 import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { put } from "../../coordinator/backup/backup-folders.ts";
 import { type Printed, type RunOptions, runLines, runWords, TextSink } from "../../coordinator/shell/run-shell.ts";
@@ -155,7 +156,11 @@ test.each(["request", "answer"] as const)("C8: each write is applied once if its
   const running = all.map(({ words, input = "" }) =>
     runWords(words, { ...shellAt(proxy.address), input: Readable.from([input]) }),
   );
-  await proxy.hasLost(1 + all.length);
+  const succeeded = running.map(async (ended) => {
+    const { status, errors } = await ended;
+    expect(status, errors).toBe(0);
+  });
+  await Promise.race([proxy.hasLost(1 + all.length), Promise.all(succeeded)]);
   await cluster.killCoordinator();
   proxy.close();
 
