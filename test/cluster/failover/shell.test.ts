@@ -11,7 +11,6 @@ import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
 import { shellOptions } from "../../../coordinator/cli/connect.ts";
 import { parseInvocation } from "../../../coordinator/cli/flags.ts";
 import { COMMANDS } from "../../../coordinator/shell/commands/catalogue.ts";
-import "../../../coordinator/shell/io/records/run.ts"; // loading it later would block the proxy while shells connect
 import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { put } from "../../coordinator/backup/backup-folders.ts";
 import { type Printed, type RunOptions, runLines, runWords, TextSink } from "../../coordinator/shell/run-shell.ts";
@@ -35,9 +34,15 @@ afterAll(async () => {
 });
 
 /** What `./runtime --connect <address>` gives the shell. */
-function shellAt(address: string): RunOptions {
-  const { connect: open, client } = shellOptions(parseInvocation(["--connect", address]).flags);
+function shellAt(address: string, dialer?: Parameters<typeof shellOptions>[2]): RunOptions {
+  const { connect: open, client } = shellOptions(parseInvocation(["--connect", address]).flags, undefined, dialer);
   return { connect: open, ...(client && { client }) };
+}
+
+/** Repeats only its first dial: on a busy machine, starting many shells outlasts a hello's timeout. */
+function patientShellAt(address: string): RunOptions {
+  let dials = 0;
+  return shellAt(address, (attempt) => (dials++ === 0 ? soon(attempt) : attempt()));
 }
 
 interface Proxy {
@@ -154,7 +159,7 @@ test.each(["request", "answer"] as const)("C8: each write is applied once if its
   const program = startProgram("runtime", args, cluster.folder);
   await proxy.hasLost(1);
   const running = all.map(({ words, input = "" }) =>
-    runWords(words, { ...shellAt(proxy.address), input: Readable.from([input]) }),
+    runWords(words, { ...patientShellAt(proxy.address), input: Readable.from([input]) }),
   );
   const succeeded = running.map(async (ended) => {
     const { status, errors } = await ended;
