@@ -156,8 +156,9 @@ export function otherStoresText(nodes?: number): string {
   const stores = [...new Set([...directoriesBelow(), ...above])].filter(
     (directory) => isEmbedded(storeDirectory(directory)) && identityOf(storeDirectory(directory)) !== own,
   );
-  // This is a store, too. Another one may be what a restore has replaced, so it gets no advice.
-  if (isEmbedded(UP_DIRECTORY)) return stores.map((other) => `Another store is in ${safeText(other)}.\n`).join("");
+  // This is or was a store, too. Another may be what a restore has replaced, so it gets no advice.
+  if (isEmbedded(UP_DIRECTORY) || hasGrown(UP_DIRECTORY))
+    return stores.map((other) => `Another store is in ${safeText(other)}.\n`).join("");
   const cluster = nodesWithData(UP_DIRECTORY).length === 0 ? "This new cluster is empty" : "This is another cluster";
   const advice = (directory: string): string[] => [
     `To grow that instead: ./runtime down, move ${UP_DIRECTORY} away, and then`,

@@ -84,6 +84,12 @@ test("a restored store does not call the replaced one the application's", () => 
   expect(otherStoresText()).toBe("Another store is in old.\n");
 });
 
+test("a grown store gets no advice to make way for another", () => {
+  for (const directory of ["data", "cache"]) storeIn(directory);
+  forgetEmbedded();
+  expect(otherStoresText()).toBe("Another store is in cache.\n");
+});
+
 test("the link survives a move of the project, and is not replaced if the store is gone", async () => {
   storeIn("store");
   await linkStore("store");
