@@ -346,8 +346,8 @@ export interface ShellContext {
   address(text: string): string;
   /** The last lines of a log file. Undefined if there is none for this id. */
   logs(id: string | undefined, lines: number): Promise<LogTail | undefined>;
-  /** The command that starts the dead nodes of this cluster again, if one does. */
-  restartCommand(cluster: string | null): string | undefined;
+  /** The command that starts this node of this cluster again, if one does. */
+  restartCommand(cluster: string | null, node: string): string | undefined;
   /**
    * The next line of the input, for a command that needs several. Undefined at its end.
    * @param commands What Tab offers.

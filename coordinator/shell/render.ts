@@ -33,17 +33,19 @@ import {
 
 export const NO_NODES = "There are no nodes yet. Start one with ./node_server 5001, then: addnode A 5001";
 
-/** @param restart The command that starts all dead nodes again, if there is one. */
-export function statusLines(answer: StatusAnswer, style: Style, restart?: string): readonly string[] {
+/** The command that starts this node again, along with the other dead ones, if there is one. */
+type RestartCommand = (node: string) => string | undefined;
+
+export function statusLines(answer: StatusAnswer, style: Style, restartOf?: RestartCommand): readonly string[] {
   if (answer.role === "new") return [NO_NODES];
   const open = answer.operations.filter(({ endedAgoMs }) => endedAgoMs === undefined);
+  const dead = answer.nodes.filter(({ state }) => state === "down");
+  const restart = dead.map(({ id }) => restartOf?.(id)).find((command) => command !== undefined);
   return [
-    ...waitingLines(answer, style, restart),
+    ...waitingLines(answer, style, restartOf),
     ...headLines(answer, style),
     ...(answer.nodes.length === 0 ? [] : ["", ...nodeLines(answer.nodes, style)]),
-    ...(restart !== undefined && answer.nodes.some(({ state }) => state === "down")
-      ? [style.yellow(`To start dead nodes again: ${restart}`)]
-      : []),
+    ...(restart === undefined ? [] : [style.yellow(`To start dead nodes again: ${restart}`)]),
     ...(open.length === 0 ? [] : ["", ...operationLines(open, style)]),
   ];
 }
@@ -225,12 +227,12 @@ function liveText({ copies, slotsByLiveCopies }: StatusAnswer, style: Style): re
   return [paint(`live: ${parts.join(", ")}`)];
 }
 
-function waitingLines(answer: StatusAnswer, style: Style, restart: string | undefined): readonly string[] {
+function waitingLines(answer: StatusAnswer, style: Style, restartOf: RestartCommand | undefined): readonly string[] {
   if (answer.role !== "waiting") return [];
   const missing = answer.waitingFor ?? [];
   return [
     style.yellow("Waiting for a majority of the voters. Start at least one of these nodes again:"),
-    ...missing.map(({ id, address }) => `  ${id}: ${restart ?? nodeCommand(address)}`),
+    ...missing.map(({ id, address }) => `  ${id}: ${restartOf?.(id) ?? nodeCommand(address)}`),
     "",
   ];
 }

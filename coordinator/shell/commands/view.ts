@@ -83,7 +83,7 @@ export const STATUS: CommandSpec = {
     const answer = await context.call<"status">({ op: "status" });
     const id = args.words["id"] ?? (context.connection.kind === "node" ? context.connection.name : undefined);
     if (id === undefined) {
-      const lines = statusLines(answer, context.style, context.restartCommand(answer.cluster));
+      const lines = statusLines(answer, context.style, (node) => context.restartCommand(answer.cluster, node));
       return { lines, json: withoutId(answer) };
     }
     const node = findNode(answer, id);

@@ -149,3 +149,15 @@ test("SIGTERM while it starts stops what was started", async () => {
   expect(await killProcess(up, "SIGTERM")).toMatchObject({ code: 0, signal: null });
   expect(processes()).toEqual([]);
 });
+
+test("`status` does not advise `up` for a dead node that was started by hand", async () => {
+  const { out } = await runtime(await upOnOwnPorts("--detach", "--no-http"));
+  const [, address = ""] = /coordinator ([\d.:]+)/.exec(out) ?? [];
+  const byHand = startProgram("node_server", ["0", "--id", "D", "--data-dir", "data/D"], folder);
+  expect(await runtime(["addnode", "D", String((await byHand.ready).port)])).toMatchObject({ status: 0 });
+  await killProcess(byHand);
+  await until("node D down", async () => (await statusFrom(address)).nodes.some(({ state }) => state === "down"));
+  const status = await runtime(["status"]);
+  expect(status.out).toMatch(/^D +\S+ +down/m);
+  expect(status.out).not.toContain("runtime up");
+});
