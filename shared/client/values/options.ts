@@ -71,7 +71,10 @@ export interface OperationOptions {
 
 /** Conditional writes (compare-and-set). Use at most one condition, and not at level `one`. */
 export interface Conditions {
-  /** Only if this is still the current version. */
+  /**
+   * Only if this is still the current version. `undefined` sets no condition: to create a key that
+   * was absent, use `ifAbsent`.
+   */
   readonly ifVersion?: string | undefined;
   /** Only if the key has this value. */
   readonly ifValue?: string | Uint8Array | undefined;
