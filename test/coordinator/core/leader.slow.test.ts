@@ -2,13 +2,16 @@
 // slow machine, and begins the same work again. cluster/failover/starved.test.ts shows the pauses.
 import { expect, test } from "vitest";
 import type { Coordinator } from "../../../coordinator/core/coordinator.ts";
+import { simulateSlots } from "../../simulation/mutants/switches.ts";
 import { addMembers } from "../../simulation/world/members.ts";
 import { World } from "../../simulation/world/world.ts";
 import { threadCpuMs } from "../../support/cpu-time.ts";
 
+simulateSlots(); // the long iterations are those that go through all slots
+
 const STANDBY = "127.0.0.1:7402";
 /** The collector adds to some iterations, but not to the same ones in each run. */
-const RUNS = 3;
+const RUNS = 5;
 /** Of the CPU time of a whole start. A share holds on machines of any speed. */
 const SHARE_MAX = 0.08;
 
