@@ -124,9 +124,9 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
     expect(beside.err).toContain("type ./runtime down and then ./runtime up");
     expect(beside.status).toBe(commit === PREVIOUS_RELEASE ? 0 : 1);
     runtime(TODAY, ["down"]);
-    expect(runtime(TODAY, [...start, ...PATIENT_FLAGS, "--node-port", String(await freePortRange(2))])).toMatchObject({
-      status: 0,
-    });
+    // With one more node, `ops` lists an addnode, as it does after the release's first start.
+    const nodes = ["--nodes", "3", "--node-port", String(await freePortRange(3))];
+    expect(runtime(TODAY, ["up", "--detach", ...nodes, ...ports, ...PATIENT_FLAGS])).toMatchObject({ status: 0 });
     expect(runtime(TODAY, ["get", "apple"]).out).toBe("apple -> 124\n");
     if (UNSORTED.includes(name)) await expectUnsorted();
     else expect(runtime(TODAY, ["scan", "apple~", "--reverse"])).toMatchObject({ status: 0 });
