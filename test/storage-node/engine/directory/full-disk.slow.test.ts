@@ -120,7 +120,9 @@ function randomDeletes({ history }: SmallDisk): (place: number, count: number) =
   return patterns[history.below(patterns.length)]!;
 }
 
-const SEEDS = Array.from({ length: DISKS }, (_, number) => SEED + number);
+/** Scattered deletes of the smallest values on 13 MiB, which take nearly the whole reserve. */
+const TIGHTEST_SEED = 264_244_579;
+const SEEDS = [...Array.from({ length: DISKS }, (_, number) => SEED + number), TIGHTEST_SEED];
 
 test.each(SEEDS)("a full disk accepts deletes, and puts afterwards (seed %d)", async (seed) => {
   disk = new SmallDisk(seed);
