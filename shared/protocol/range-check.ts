@@ -1,7 +1,7 @@
 // A check that a range of one partition has exactly the keys that a transaction has read (R1).
 //
 // It is sent among the checks, with the prefix as its `key`. So prefixes, applications and streams
-// treat it like any other. Its `version` is no pair of numbers, so an older leader refuses it.
+// treat it like any other.
 import { type Digest, EMPTY_DIGEST, entryDigest, toggle } from "../model/hash.ts";
 import { compareKeys, ZERO } from "../model/record.ts";
 import type { AtomicCheck } from "./atomic.ts";

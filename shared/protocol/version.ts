@@ -15,7 +15,7 @@ import { isOperation, OPERATIONS, type OperationSpec, type Since } from "./opera
 
 type Message = Readonly<Record<string, unknown>>;
 
-export const REVISION = 6;
+export const REVISION = 7;
 const REVISION_OLDEST = REVISION - 1;
 
 /** Clients up to 0.4.0 use a feature only if the `hello` of a coordinator has its flag. */

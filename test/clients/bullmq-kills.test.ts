@@ -152,12 +152,11 @@ test(
   },
 );
 
+const LATER_WORKERS = [RELEASES.fifth, RELEASES.sixth, RELEASES.seventh, RELEASES.eighth, RELEASES.ninth];
 const MIXED = [
   { commit: RELEASES.fourth, servers: "new" },
   { commit: PREVIOUS_RELEASE, servers: "its" },
-  ...(LONG
-    ? [RELEASES.fifth, RELEASES.sixth, RELEASES.seventh, RELEASES.eighth].map((commit) => ({ commit, servers: "new" }))
-    : []),
+  ...(LONG ? LATER_WORKERS.map((commit) => ({ commit, servers: "new" })) : []),
 ];
 test.skipIf(!hasReleases()).each(MIXED)("$commit and today share a queue on $servers servers", async (mixed) => {
   const release = buildRelease(mixed.commit);

@@ -7,9 +7,7 @@ export interface Intended {
   readonly answers: readonly string[];
 }
 
-export const INTENDED: readonly Intended[] = [
-  { reason: "A list or count of an index takes tx, which was refused.", answers: ["collection.queries with tx"] },
-];
+export const INTENDED: readonly Intended[] = [];
 
 /** The calls that write, by their owner. */
 const WRITERS = {

@@ -76,7 +76,7 @@ test("records that would make the answer too long with their JSON escapes need a
   expect(await requestsOfPage()).toContain("get");
 });
 
-test("a guest gets the records itself if an older holder ignores its fields", async () => {
+test("a guest gets the records itself if the holder sends none with the page", async () => {
   await fill(2);
   const pages = vi.spyOn(LeaderScans.prototype, "page");
   pages.mockImplementationOnce((leader, line, { follow: _follow, guard: _guard, ...request }, metrics) =>

@@ -186,7 +186,7 @@ export const EVERYDAY_CALLS: Readonly<Record<string, (kv: KvClient, client: numb
   },
 };
 
-/** Not for callers without a pause, which can starve each other, nor for a leader of 0.8.0. */
+/** Not for callers without a pause, which can starve each other. */
 export const RANGE_CALLS: typeof EVERYDAY_CALLS = {
   "transaction that takes the next number of a range": (kv) => ({
     call: () =>

@@ -30,9 +30,10 @@ export const RELEASES = {
   seventh: "6cfb7d0c",
   eighth: "15c50c19",
   ninth: "180935a8",
+  tenth: "c56ad686",
 } as const;
 /** New processes work with its servers, and refuse those of the others. */
-export const PREVIOUS_RELEASE = RELEASES.ninth;
+export const PREVIOUS_RELEASE = RELEASES.tenth;
 
 /** Whether the history has all releases. A shallow clone has not. */
 export function hasReleases(): boolean {
