@@ -63,6 +63,8 @@ interface Expected {
     /** From releases with `backup`: its first run. The second one has `data`. */
     readonly nightly?: { readonly at: string; readonly entries: Entries };
     readonly logins?: Logins;
+    /** From 0.9.0 on: the store that `restore --into` has made of the second run. */
+    readonly restored?: Entries;
   };
   /** From releases that store version samples: a key whose tombstone is older than the last one. */
   readonly due?: string;
@@ -73,6 +75,8 @@ interface Expected {
 /** Better Auth's users, each with the cookie of a session. */
 interface Logins extends Readonly<Record<"ann" | "bob", { readonly id: string; readonly cookie: string }>> {
   readonly secret: string;
+  /** From releases that store first defaults: that of a field which both users lack. */
+  readonly credits?: number;
 }
 
 interface Issue {
@@ -98,7 +102,7 @@ describe.each(RELEASES)("%s", (release) => {
   const fixture = path.join(FIXTURES, release);
   const expected = JSON.parse(fs.readFileSync(path.join(fixture, "expected.json"), "utf8")) as Expected;
   const { ports, tokens, store, due, collection } = expected;
-  const { nightly, logins } = store ?? {};
+  const { nightly, logins, restored: restoredData } = store ?? {};
   const address = `127.0.0.1:${ports.coordinator}`;
   let folder = "";
 
@@ -227,6 +231,29 @@ describe.each(RELEASES)("%s", (release) => {
       expect(withoutVersions(await entriesOf(copy))).toEqual(withoutVersions(await entriesOf(kv)));
     });
   }
+
+  if (store && restoredData)
+    test("the store that the release has restored has everything, and continues above its epochs", async () => {
+      const port = await freePort();
+      await using kv = await open(unpack("restored"), { ...PATIENT, port });
+      expect(await entriesOf(kv)).toEqual(unexpired(restoredData));
+      const { version } = await kv.put("next", "");
+      expect(Number.parseInt(version)).toBeGreaterThan(Math.max(...epochsOf(restoredData)));
+      await expectApplications(`127.0.0.1:${port}`, store.tokens);
+      await expectStreams(kv, 9);
+      if (collection) await expectIssues(kv, collection);
+    });
+
+  if (logins?.credits !== undefined)
+    test.skipIf(!HAS_PACKAGES)("Better Auth's older users keep the first default of a field", async () => {
+      await using kv = await open(unpack("store"), PATIENT);
+      const credits = { type: "number", required: false, index: true, defaultValue: 0 };
+      const user = { additionalFields: { credits } };
+      const app = await Application.start(kv, { secret: logins.secret, plugins: [], user });
+      const headers = new Headers({ cookie: logins.ann.cookie });
+      expect(await app.userOf({ headers })).toMatchObject({ credits: logins.credits });
+      expect(await app.count("user", { credits: logins.credits })).toBe(2);
+    });
 
   if (logins)
     test.skipIf(!HAS_PACKAGES)("Better Auth has its records, in the embedded store and after a restore", async () => {
