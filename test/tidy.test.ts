@@ -187,6 +187,17 @@ const SAMPLES: Record<keyof typeof RULES, Sample> = {
       file("test/b.ts", 'export let slots = 8;\nisOff("Q1");'),
     ],
   },
+  statCallsHaveOneHome: {
+    bad: [
+      file("shared/net/a.ts", 'import {\n  fstatSync,\n  openSync,\n  rmSync as remove,\n} from "node:fs";'),
+      file("coordinator/cli/b.ts", 'import fs from "node:fs";\nfs.readFileSync(file);'),
+    ],
+    complaints: 3,
+    good: [
+      file("shared/net/a.ts", 'import { statfsSync } from "node:fs";\nimport { statSync } from "./stat-calls.ts";'),
+      file("test/b.ts", 'import { statSync } from "node:fs";'),
+    ],
+  },
   testsShareTheirHelpers: {
     bad: [
       file("test/a.test.ts", "const seed = Date.now() % 1_000;\nasync function until() {}"),

@@ -1,7 +1,7 @@
 // Runs `verify` and `compact` on a directory: that of a storage node, of `open`, or of `up`, which
 // has several nodes.
 
-import { constants, existsSync, readdirSync, statSync } from "node:fs";
+import { constants, existsSync, readdirSync } from "node:fs";
 import path from "node:path";
 import { KvError } from "../../shared/errors.ts";
 import { ASIDE, EMBEDDED_MARKER, storeDirectory } from "../../shared/process/data-directory.ts";
@@ -9,6 +9,7 @@ import { HeldElsewhereError, lockDataDirectory } from "../../shared/process/data
 import { DirectoryInUseError, type DirectoryLock } from "../../shared/process/directory-lock.ts";
 import { kernelHolder } from "../../shared/process/kernel-lock.ts";
 import { causeOf, ownerFor } from "../../shared/process/ownership.ts";
+import { statSync } from "../../shared/process/stat-calls.ts";
 import { isAllowed } from "../../shared/process/user.ts";
 import { shellWord } from "../../shared/text.ts";
 import { DataDirectoryError, NewerFormatError } from "../../storage-node/engine/directory/errors.ts";

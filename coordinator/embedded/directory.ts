@@ -4,7 +4,7 @@
 // A directory with other files is refused, because a mistyped path would litter them. So is that
 // of a cluster: one node of several has neither all keys nor their newest versions.
 
-import { existsSync, readdirSync, realpathSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, realpathSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { readClusterFile } from "../../shared/client/connection/cluster-file.ts";
 import { KvError } from "../../shared/errors.ts";
@@ -35,6 +35,7 @@ import { replaceClusterFile, replaceFile } from "../server/state-files.ts";
 import { formatIsMissing, positionFilesOf, recordPosition } from "./damage.ts";
 import type { Home } from "./home.ts";
 import { removeSocket } from "../../shared/net/store-socket.ts";
+import { rmSync } from "../../shared/process/stat-calls.ts";
 
 export const NODE_ID = "A" as NodeId;
 /** Beside the cluster file, with the name and pid of a command that has the store open. */

@@ -5,7 +5,7 @@
 // That folder is inside the directory, which may be the mount point of a volume. It also makes
 // `open` refuse the directory, so an application cannot start empty after an interrupted restore.
 
-import { existsSync, readdirSync, rmSync, statSync } from "node:fs";
+import { existsSync, readdirSync } from "node:fs";
 import { readdir } from "node:fs/promises";
 import path from "node:path";
 import { assert } from "../../shared/assert.ts";
@@ -20,6 +20,7 @@ import { storeDirectory } from "../../shared/process/data-directory.ts";
 import { DirectoryInUseError, lockDirectory } from "../../shared/process/directory-lock.ts";
 import { renameFile, syncDirectory } from "../../shared/process/file-system.ts";
 import { giveToOwner } from "../../shared/process/ownership.ts";
+import { rmSync, statSync } from "../../shared/process/stat-calls.ts";
 import { userId } from "../../shared/process/user.ts";
 import { UsageError } from "../../shared/usage-error.ts";
 import { skipEpochs } from "../../storage-node/engine/directory/offline.ts";

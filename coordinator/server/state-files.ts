@@ -9,7 +9,7 @@
 // Both have a checksum. A file that is deleted or damaged while the coordinator runs is written
 // again, or the next start would not know its cluster. A deleted directory is not recreated.
 
-import { accessSync, constants, existsSync, linkSync, readFileSync, rmSync } from "node:fs";
+import { accessSync, constants, existsSync, linkSync } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
 import path from "node:path";
 import { readClusterFile, readJson } from "../../shared/client/connection/cluster-file.ts";
@@ -21,6 +21,7 @@ import { renameFileBlocking, syncDirectoryBlocking } from "../../shared/process/
 import type { ClusterId } from "../../shared/model/record.ts";
 import { clearTimeout, setTimeout } from "../../shared/process/timers.ts";
 import { causeOf, makeDirectory, writeForOwnerBlocking } from "../../shared/process/ownership.ts";
+import { readFileSync, rmSync } from "../../shared/process/stat-calls.ts";
 import type { LocalVoterFile } from "../core/election/local-voter.ts";
 
 /** Coordinators that can share one cluster file. */

@@ -6,8 +6,8 @@
 // means `db1.default.svc.cluster.local`.
 
 import dns, { type LookupAddress } from "node:dns";
-import fs from "node:fs";
 import { isIP } from "node:net";
+import { readFileSync } from "../process/stat-calls.ts";
 import { clearTimeout, setTimeout } from "../process/timers.ts";
 import { IS_WINDOWS } from "../process/windows.ts";
 
@@ -38,7 +38,7 @@ export async function askNameServer(name: string): Promise<LookupAddress[]> {
 /** Blocking, because the lookup may be slow for want of a thread. Empty if it cannot be read. */
 function textOf(file: string): string {
   try {
-    return fs.readFileSync(file, "utf8");
+    return readFileSync(file, "utf8");
   } catch {
     return "";
   }

@@ -3,13 +3,14 @@
 // Token files are read once, at the start, and TLS files whenever they change (tls-files.ts). A
 // token never comes from the command line, because every user of the machine could read it there.
 
-import { accessSync, constants, readFileSync, statSync } from "node:fs";
+import { accessSync, constants } from "node:fs";
 import { BlockList, isIPv6 } from "node:net";
 import type { Command } from "commander";
 import { isAppToken } from "../model/applications.ts";
 import { type Credentials, parseTokens, TokenSet } from "./auth.ts";
 import { secretText } from "../model/secret-file.ts";
 import { TlsFiles } from "./tls-files.ts";
+import { readFileSync, statSync } from "../process/stat-calls.ts";
 
 export interface SecurityFlags {
   /** Tokens of admins. Has priority over the variable HOLDFAST_TOKEN. */

@@ -9,7 +9,7 @@
 // After that, the connection carries the usual lines of the leader or the node.
 
 import { randomBytes, timingSafeEqual } from "node:crypto";
-import { chmodSync, existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, existsSync, writeFileSync } from "node:fs";
 import type { Socket } from "node:net";
 import path from "node:path";
 import { type Fields, fieldsIn } from "../json.ts";
@@ -17,6 +17,7 @@ import { SECRET_FILE, SHARED_SOCKET } from "../process/data-directory.ts";
 import { connectAt, type Held, serveAt } from "../process/unix-sockets.ts";
 import { IS_WINDOWS } from "../process/windows.ts";
 import { createForOwner } from "../process/ownership.ts";
+import { readFileSync, rmSync } from "../process/stat-calls.ts";
 
 const PROOF_CHARS = 32;
 const LINE_CHARS_MAX = 1_024;

@@ -8,7 +8,6 @@
 // files are used once two polls have seen the same, and only if they are valid together, and
 // peers would accept them.
 
-import { statSync } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
 import {
   type CertificateReport,
@@ -22,6 +21,7 @@ import { type Chain, inspectChain } from "./certificate-chain.ts";
 import type { TlsMaterial } from "./sockets.ts";
 import { newRejection } from "./trial-handshake.ts";
 import { secretText } from "../model/secret-file.ts";
+import { statSync } from "../process/stat-calls.ts";
 
 const POLL_MS = 1_000;
 /** The CA bundle of an operating system has about 200 KiB. */

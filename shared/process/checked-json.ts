@@ -7,8 +7,8 @@
 // it as it is, because it is checked before the format's number.
 
 import { createHash } from "node:crypto";
-import { readFileSync } from "node:fs";
 import { type Fields, isObject, jsonIn } from "../json.ts";
+import { readFileSync } from "./stat-calls.ts";
 
 const PREFIX = "sha256:";
 const DIGITS = 16;

@@ -2,10 +2,11 @@
 // parsers, and the programs' names in messages.
 
 import { isUtf8 } from "node:buffer";
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
 import { type Command, InvalidArgumentError } from "commander";
 import { type Address, formatAddress, parseAddress } from "../model/address.ts";
+import { readFileSync } from "./stat-calls.ts";
 import { IS_WINDOWS } from "./windows.ts";
 
 /** How a child of `up` reports EADDRINUSE, so that `up` can try another port. */

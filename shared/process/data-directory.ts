@@ -13,9 +13,10 @@
 // nodemon restarts an application when a `.json` file changes. So the files that each `open` and
 // `close` write have no such name.
 
-import { mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { mkdirSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { type Fields, fieldsIn } from "../json.ts";
+import { readFileSync, statSync } from "./stat-calls.ts";
 
 export const EMBEDDED_MARKER = "embedded";
 export const GROWN_MARKER = "grown";

@@ -19,7 +19,7 @@
 // The name is all there is, so a record needs no space and is never half written. It is a socket
 // because Node.js deletes those when a process ends by itself.
 
-import { constants, existsSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { constants, existsSync, readdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { DirectoryInUseError, type DirectoryLock, isLockFile, lockDirectory } from "./directory-lock.ts";
 import { bootId, isOnLocalDisk, placeOf, shortHash } from "./machine.ts";
@@ -27,6 +27,7 @@ import { isThreadRecord, recordThread } from "./thread-record.ts";
 import { announceAt, closeAll, type Held, listenerAt } from "./unix-sockets.ts";
 import { IS_WINDOWS } from "./windows.ts";
 import { chownAdvice } from "./ownership.ts";
+import { rmSync, statSync } from "./stat-calls.ts";
 import { isAllowed } from "./user.ts";
 
 const RECORD = /^lock-held-(local|shared)-([\da-f]{12})-(\d+)\.sock$/;

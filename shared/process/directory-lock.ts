@@ -15,9 +15,10 @@
 // no such sockets, and uses only the kernel's lock.
 
 import { randomBytes, randomInt } from "node:crypto";
-import { readdirSync, rmSync } from "node:fs";
+import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { kernelHolder, lockInKernel, WINDOWS_FILE } from "./kernel-lock.ts";
+import { rmSync } from "./stat-calls.ts";
 import { sleep } from "./timers.ts";
 import { announceAt, closeAll, type Held, inodeOf, listenerAt } from "./unix-sockets.ts";
 import { IS_WINDOWS } from "./windows.ts";

@@ -7,8 +7,9 @@
 //
 // Only on Windows is this the whole lock. Use directory-lock.ts.
 
-import { closeSync, constants, openSync, statSync } from "node:fs";
+import { closeSync, constants, openSync } from "node:fs";
 import { join } from "node:path";
+import { statSync } from "./stat-calls.ts";
 import { sleep } from "./timers.ts";
 import { announceOn, closeAll, type Held, listenerOn, pipeOf } from "./unix-sockets.ts";
 import { IS_WINDOWS } from "./windows.ts";

@@ -1,8 +1,9 @@
 // Identifies this machine, its boot and its mounts, for the records of a lock (data-lock.ts).
 
 import { createHash } from "node:crypto";
-import { closeSync, openSync, readFileSync, statfsSync } from "node:fs";
+import { closeSync, openSync, statfsSync } from "node:fs";
 import { hostname } from "node:os";
+import { readFileSync } from "./stat-calls.ts";
 
 /** File systems that only one kernel mounts at a time, by their type in statfs(2). */
 const LOCAL_TYPES = {

@@ -10,18 +10,17 @@ import {
   constants,
   fchownSync,
   lchownSync,
-  lstatSync,
   mkdirSync,
   openSync,
   readdirSync,
   realpathSync,
-  statSync,
   writeFileSync,
 } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import path from "node:path";
 import { shellWord } from "../text.ts";
 import { ASIDE, storeDirectory } from "./data-directory.ts";
+import { lstatSync, statSync } from "./stat-calls.ts";
 import { isAllowed, userId } from "./user.ts";
 import { IS_WINDOWS } from "./windows.ts";
 

@@ -1,10 +1,11 @@
 // The signals that stop one of our programs. Not for code that runs in an application's process.
 
-import { fstatSync, readSync } from "node:fs";
+import { readSync } from "node:fs";
 import { constants } from "node:os";
 import { basename } from "node:path";
 import { isatty } from "node:tty";
 import { monotonicMs } from "./clock.ts";
+import { fstatSync } from "./stat-calls.ts";
 
 /**
  * Signals within this time of the first are its copies. Ctrl-C reaches the whole process group, and

@@ -9,7 +9,7 @@
 //
 // A process in another pid namespace cannot see the thread, and takes its record for stale.
 
-import { readdirSync, rmSync, writeFileSync } from "node:fs";
+import { readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { isMainThread } from "node:worker_threads";
 import { identityOf } from "./data-directory.ts";
@@ -17,6 +17,7 @@ import { DirectoryInUseError } from "./directory-lock.ts";
 import { bootId, shortHash, systemText } from "./machine.ts";
 import { addressOf, closeAll, type Held } from "./unix-sockets.ts";
 import { createForOwner } from "./ownership.ts";
+import { rmSync } from "./stat-calls.ts";
 
 const RECORD = /^lock-thread-(\d+)-((\d+)-[\da-f]{12})$/;
 /** Among the fields of proc_pid_stat(5) that follow the name. */

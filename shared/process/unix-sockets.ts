@@ -3,12 +3,13 @@
 // named pipe stands for the file.
 
 import { createHash, randomBytes } from "node:crypto";
-import { closeSync, existsSync, lstatSync, openSync, realpathSync, rmSync, symlinkSync } from "node:fs";
+import { closeSync, existsSync, openSync, realpathSync, symlinkSync } from "node:fs";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { basename, dirname, join, resolve as absolute } from "node:path";
 import { IS_WINDOWS } from "./windows.ts";
 import { chownAdvice, giveToOwner, ownerFor } from "./ownership.ts";
+import { lstatSync, rmSync } from "./stat-calls.ts";
 
 const ANSWER_TIMEOUT_MS = 1000;
 /** Longest path of a socket. Some systems allow a little more. */

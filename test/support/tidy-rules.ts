@@ -225,6 +225,20 @@ export const noSwitchesForTests: Rule = (files) =>
     "is a switch for tests. Add a row to test/simulation/mutants/rows/ instead",
   );
 
+const STAT_CALLS_HOME = "shared/process/stat-calls.ts";
+const STAT_CALL = /\b(?:[fl]?statSync|readFileSync|rmSync)\b/g;
+
+/** Node's own versions break the imports of linked packages after a pipe or a socket. */
+export const statCallsHaveOneHome: Rule = (files) =>
+  files
+    .filter((file) => isOurs(file) && file.path !== STAT_CALLS_HOME && file.text.includes('fs"'))
+    .flatMap((file) => {
+      const imports = withoutComments(file.text).match(/import \{[^}]*\} from "(?:node:)?fs"/g) ?? [];
+      const members = codeOnly(file.text).match(/\bfs\.\w+/g) ?? [];
+      const calls = [...imports, ...members].join().match(STAT_CALL) ?? [];
+      return calls.map((call) => `${file.path}: import ${call} from ${STAT_CALLS_HOME}`);
+    });
+
 /** Programs with a command line draw their own seeds, and the benchmark has its own timeouts. */
 const isTest = (file: SourceFile): boolean =>
   isTypeScript(file) && /^test\/(?!bench\/|tidy\.test\.ts$|.*\/main\.ts$)/.test(file.path);
@@ -311,6 +325,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   noMachinePaths,
   noRegistryHosts,
   noSwitchesForTests,
+  statCallsHaveOneHome,
   testsShareTheirHelpers,
   noLongFiles,
   noCrowdedFolders,

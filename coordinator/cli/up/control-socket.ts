@@ -10,7 +10,7 @@
 // are gone.
 
 import { createHash } from "node:crypto";
-import { mkdirSync, readdirSync, realpathSync, rmSync, statSync } from "node:fs";
+import { mkdirSync, readdirSync, realpathSync } from "node:fs";
 import { connect, type Server, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import path from "node:path";
@@ -22,6 +22,7 @@ import { DirectoryInUseError, type DirectoryLock, lockDirectory } from "../../..
 import { inodeOf, listenOn } from "../../../shared/process/unix-sockets.ts";
 import { userId } from "../../../shared/process/user.ts";
 import { chownAdvice, makeDirectory } from "../../../shared/process/ownership.ts";
+import { rmSync, statSync } from "../../../shared/process/stat-calls.ts";
 import { nodesWithData } from "./copied-directory.ts";
 
 const SOCKET = "control.sock";

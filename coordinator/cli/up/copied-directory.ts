@@ -7,7 +7,7 @@
 // `./runtime up --as-copy` gives the copied data new ids, which makes it a separate cluster.
 
 import { randomUUID } from "node:crypto";
-import { readdirSync, statSync } from "node:fs";
+import { readdirSync } from "node:fs";
 import path from "node:path";
 import { UP_DIRECTORY } from "../../../shared/client/connection/default-cluster.ts";
 import type { Session } from "../../../shared/client/connection/session.ts";
@@ -16,6 +16,7 @@ import { fieldsInFile } from "../../../shared/process/data-directory.ts";
 import { lockHolder } from "../../../shared/process/directory-lock.ts";
 import type { ClusterId } from "../../../shared/model/record.ts";
 import { readClusterFile } from "../../../shared/client/connection/cluster-file.ts";
+import { statSync } from "../../../shared/process/stat-calls.ts";
 import { replaceClusterFile } from "../../server/state-files.ts";
 
 /** Names of the directories with data of storage nodes. @throws Error if one cannot be read */

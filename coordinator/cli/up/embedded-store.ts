@@ -4,7 +4,7 @@
 // other directory, data/up becomes a link to the store. No data moves, so there is no step that a
 // crash could leave half done, and commands and `connect()` find the cluster where they always do.
 
-import { constants, existsSync, lstatSync, readdirSync, readlinkSync, realpathSync, symlinkSync } from "node:fs";
+import { constants, existsSync, readdirSync, readlinkSync, realpathSync, symlinkSync } from "node:fs";
 import path from "node:path";
 import { readClusterFile } from "../../../shared/client/connection/cluster-file.ts";
 import { findDefaultSeeds, UP_DIRECTORY } from "../../../shared/client/connection/default-cluster.ts";
@@ -21,6 +21,7 @@ import { DirectoryInUseError, LOCK_FILE, lockHolder } from "../../../shared/proc
 import { syncDirectoryBlocking } from "../../../shared/process/file-system.ts";
 import { isAllowed } from "../../../shared/process/user.ts";
 import { causeOf } from "../../../shared/process/ownership.ts";
+import { lstatSync } from "../../../shared/process/stat-calls.ts";
 import { checkNode, formatIsMissing } from "../../embedded/damage.ts";
 import { UsageError } from "../../shell/failure.ts";
 import { safeText } from "../../shell/text.ts";

@@ -6,7 +6,6 @@
 
 import path from "node:path";
 import { EventEmitter } from "node:events";
-import { rmSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { UP_DIRECTORY } from "../../../shared/client/connection/default-cluster.ts";
 import { LeaderFinder } from "../../../shared/client/connection/leader-finder.ts";
@@ -18,6 +17,7 @@ import type { NodeState, NodeStatus, OperationStatus } from "../../../shared/pro
 import type { NodeId } from "../../../shared/model/record.ts";
 import { parseAddress } from "../../../shared/model/address.ts";
 import { readClusterFile } from "../../../shared/client/connection/cluster-file.ts";
+import { rmSync } from "../../../shared/process/stat-calls.ts";
 import type { Unopened } from "../../../shared/protocol/node-messages.ts";
 import type { Notices } from "../../shell/io/options.ts";
 import { RestartBackoff } from "./child-process.ts";

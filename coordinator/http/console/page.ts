@@ -3,7 +3,7 @@
 // page: its event stream, the button that starts a node, and those of traffic.ts.
 
 import { createHash } from "node:crypto";
-import { readdirSync, readFileSync } from "node:fs";
+import { readdirSync } from "node:fs";
 import { createRequire } from "node:module";
 import path from "node:path";
 import { KvError } from "../../../shared/errors.ts";
@@ -13,6 +13,7 @@ import type { Route } from "../routes.ts";
 import { STREAM_PATH, type ConsoleStreams } from "./stream.ts";
 import { trafficRoutes } from "./traffic.ts";
 import { withProgramNames } from "../../../shared/process/command-line.ts";
+import { readFileSync } from "../../../shared/process/stat-calls.ts";
 
 const POLICY = [
   "default-src 'none'",

@@ -7,8 +7,9 @@
 //
 // The host stops a script by throwing. No `pcall` catches that, and the VM is unusable afterwards.
 import { createHash } from "node:crypto";
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { assert } from "../../../shared/assert.ts";
+import { readFileSync } from "../../../shared/process/stat-calls.ts";
 import type { Args } from "../arguments.ts";
 import { RedisError } from "../resp.ts";
 import { decodeArgs, encodeArgs, RAISED } from "./abi.ts";

@@ -1,9 +1,10 @@
 // Helpers for output streams: terminal width, colours, and flushing before the process exits. A
 // pipe only buffers 64 KiB, and the rest would be lost.
 
-import { fstatSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import type { Writable } from "node:stream";
 import { asTyped } from "../../../shared/process/command-line.ts";
+import { fstatSync } from "../../../shared/process/stat-calls.ts";
 import { breakLines } from "../text.ts";
 
 const COLUMNS_DEFAULT = 80;

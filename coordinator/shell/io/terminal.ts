@@ -3,12 +3,13 @@
 // While a command runs, the terminal stays in raw mode, so Ctrl-C only reaches the shell and not
 // the nodes of `./runtime up`. Type-ahead is kept for the next prompt.
 
-import { appendFileSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { appendFileSync, mkdirSync, renameSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import readline from "node:readline";
 import { Writable } from "node:stream";
 import { callbackify } from "node:util";
 import { hasAppToken } from "../../../shared/model/token-text.ts";
+import { readFileSync } from "../../../shared/process/stat-calls.ts";
 
 interface TerminalOptions {
   readonly input: NodeJS.ReadableStream;

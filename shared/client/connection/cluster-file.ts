@@ -1,7 +1,6 @@
 // Reads a coordinator's cluster file, which has the cluster's id and addresses. That of an embedded
 // store never changes, so the address of its port comes from a file beside it.
 
-import { readFileSync } from "node:fs";
 import path from "node:path";
 import { checkedFields } from "../../process/checked-json.ts";
 import type { ClusterFile } from "../../model/cluster-state.ts";
@@ -9,6 +8,7 @@ import { KvError } from "../../errors.ts";
 import { isEmbeddedAddress } from "../../model/embedded-address.ts";
 import { PORT_FILE, storeDirectory } from "../../process/data-directory.ts";
 import { causeOf } from "../../process/ownership.ts";
+import { readFileSync } from "../../process/stat-calls.ts";
 
 /** Returns undefined if there is no such file. @throws KvError if it is damaged, or too new */
 export function readJson(file: string): Readonly<Record<string, unknown>> | undefined {

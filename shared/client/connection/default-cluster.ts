@@ -4,7 +4,7 @@
 // HOLDFAST_CONNECT, in the format of `--connect`. Last is a coordinator on this machine, unless
 // `./runtime up` started it for another directory: its data belongs to that project.
 
-import { existsSync, statSync } from "node:fs";
+import { existsSync } from "node:fs";
 import path from "node:path";
 import { KvError } from "../../errors.ts";
 import { formatAddress, parseAddress } from "../../model/address.ts";
@@ -15,6 +15,7 @@ import { IS_WINDOWS } from "../../process/windows.ts";
 import type { ClientHelloAnswer } from "../../protocol/client-messages.ts";
 import { portOf, readClusterFile } from "./cluster-file.ts";
 import { isSharedWithUser } from "./store-sessions.ts";
+import { statSync } from "../../process/stat-calls.ts";
 
 export const DEFAULT_PORT = 7401;
 export const CLUSTER_FILE = path.join("data", "cluster.json");

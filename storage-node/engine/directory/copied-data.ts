@@ -6,10 +6,11 @@
 // all nodes agree on the new members. The operation is idempotent, and safe to interrupt.
 
 import { createHash } from "node:crypto";
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { type ClusterState, decodeState, encodeState } from "../../../shared/model/cluster-state.ts";
 import type { ClusterId, Incarnation } from "../../../shared/model/record.ts";
+import { readFileSync } from "../../../shared/process/stat-calls.ts";
 import { FORMAT_FILE, writeFormat } from "./format-file.ts";
 import { DataDirectoryError } from "./errors.ts";
 import { openDiskEngine } from "../disk-engine.ts";

@@ -7,7 +7,7 @@
 // - `before-healing-1`: a file is damaged (N13). The folder has a note on how to join again, and
 //   the node deletes it once it has. If the move is interrupted, the next start undoes it.
 
-import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { isDataLockFile, lockDataDirectory } from "../../../shared/process/data-lock.ts";
@@ -15,6 +15,7 @@ import { DirectoryInUseError } from "../../../shared/process/directory-lock.ts";
 import { removeDirectory, syncDirectoryBlocking } from "../../../shared/process/file-system.ts";
 import { ASIDE, POSITION_FILE } from "../../../shared/process/data-directory.ts";
 import { giveToOwner, writeForOwnerBlocking } from "../../../shared/process/ownership.ts";
+import { readFileSync } from "../../../shared/process/stat-calls.ts";
 import { isPreparing, segmentNumber } from "../wal/segments.ts";
 import { openParts, TABLE_DIRECTORY } from "./data-directory.ts";
 import { DamagedDirectoryError } from "./errors.ts";

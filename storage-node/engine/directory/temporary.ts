@@ -3,10 +3,11 @@
 //
 // Windows cannot delete an open file, so there the table goes when it is closed.
 
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync } from "node:fs";
 import { join } from "node:path";
 import { IS_WINDOWS } from "../../../shared/process/windows.ts";
 import { removeDirectory } from "../../../shared/process/file-system.ts";
+import { rmSync } from "../../../shared/process/stat-calls.ts";
 import { type DurableFile, type FileLayer, realFiles } from "../wal/files.ts";
 import { type DiskEngineOptions, type EngineParts, openParts } from "./data-directory.ts";
 

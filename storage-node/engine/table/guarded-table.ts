@@ -4,12 +4,12 @@
 //
 // Damage never stops the engine. A read throws KvError DAMAGED, and a commit waits.
 
-import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { isDamaged } from "../../../shared/errors.ts";
 import { SLOTS } from "../../../shared/limits.ts";
 import { nextKey, type StoredRecord, type Version } from "../../../shared/model/record.ts";
 import { writeForOwner } from "../../../shared/process/ownership.ts";
+import { readFileSync } from "../../../shared/process/stat-calls.ts";
 import { type Body, LazyEntry, readBody, versionAt } from "../codec.ts";
 import type { EngineLimits, KeyRange, ListedEntry, WalkRange } from "../engine.ts";
 import { emptySummary, type MutableSummary } from "../slot-summary.ts";

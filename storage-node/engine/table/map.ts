@@ -5,8 +5,9 @@
 // The old one stays until the table is closed, so what a reader has found in it remains valid. A
 // table that grows can therefore need four times its size in addresses.
 
-import { closeSync, openSync, statSync } from "node:fs";
+import { closeSync, openSync } from "node:fs";
 import { basename } from "node:path";
+import { statSync } from "../../../shared/process/stat-calls.ts";
 import { addressBytesLeft, memoryMaps } from "../../../shared/process/system-limits.ts";
 
 const MIB = 1024 * 1024;

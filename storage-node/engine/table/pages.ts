@@ -8,7 +8,8 @@
 // This is the layout of lmdb-js 3.5 on a little-endian machine. Check it against mdb.c whenever
 // lmdb is upgraded.
 
-import { closeSync, fstatSync, openSync, readSync } from "node:fs";
+import { closeSync, openSync, readSync } from "node:fs";
+import { fstatSync } from "../../../shared/process/stat-calls.ts";
 import { isIoError } from "../wal/files.ts";
 
 /** `main` lists the three databases of the table, and `free` the unused pages. */

@@ -5,7 +5,7 @@
 // The state record stays the same, so the log replays over either file, and a kill leaves one of
 // them. The index and the summaries are computed again.
 
-import { existsSync, lstatSync, realpathSync } from "node:fs";
+import { existsSync, realpathSync } from "node:fs";
 import { copyFile, link } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { SLOTS } from "../../../shared/limits.ts";
@@ -15,6 +15,7 @@ import { monotonicMs } from "../../../shared/process/clock.ts";
 import { removeDirectory, removeFile, renameFile, syncDirectory } from "../../../shared/process/file-system.ts";
 import { nextIteration } from "../../../shared/process/timers.ts";
 import { createForOwner, ownerFor } from "../../../shared/process/ownership.ts";
+import { lstatSync } from "../../../shared/process/stat-calls.ts";
 import type { EngineLimits } from "../engine.ts";
 import {
   addContribution,

@@ -1,11 +1,11 @@
 // The file `scrub` beside the table, which has the position and the findings of the scrub.
 
-import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { crc32 } from "node:zlib";
 import { SLOTS } from "../../../shared/limits.ts";
 import { renameFileBlocking } from "../../../shared/process/file-system.ts";
 import { writeForOwnerBlocking } from "../../../shared/process/ownership.ts";
+import { readFileSync, statSync } from "../../../shared/process/stat-calls.ts";
 import { systemCode } from "../wal/files.ts";
 import { type Damage, DAMAGE_KINDS } from "./damage.ts";
 import { SCRUB_FILE, TABLE_FILE } from "./files.ts";

@@ -4,9 +4,10 @@
 // The count is the length of the file `starts`. So it takes no block of a full disk, and has no
 // content to damage. All changes are best effort, and none needs a sync: a power cut is no crash.
 
-import { closeSync, constants, ftruncateSync, openSync, statSync, unlinkSync } from "node:fs";
+import { closeSync, constants, ftruncateSync, openSync, unlinkSync } from "node:fs";
 import { resolve } from "node:path";
 import { createForOwner } from "../../../shared/process/ownership.ts";
+import { statSync } from "../../../shared/process/stat-calls.ts";
 
 const STARTS_FILE = "starts";
 /** One kill is no sign of damage. */

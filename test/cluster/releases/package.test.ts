@@ -165,6 +165,17 @@ test("both commands run where there is nothing to build with, and say how to sta
   expect(about("help", "up")).toBe(about("up", "--help"));
 });
 
+// Its packages are links here, as under pnpm, so their own packages are only beside the targets.
+test.each([
+  ["down", "No cluster is running"],
+  ["up nowhere", "up does not take nowhere"],
+  ["verify nowhere", "nowhere is no directory"],
+])("`%s` loads its linked packages if its output is a pipe", (line, answer) => {
+  const words = [path.join(installed, "runtime"), ...line.split(" ")];
+  const { stdout, stderr } = spawnSync(process.execPath, words, { cwd: project, encoding: "utf8", env: programEnv() });
+  expect(stdout + stderr).toContain(answer);
+});
+
 test("errors name the commands of the package", () => {
   const refusal = (file: string, ...words: string[]): string =>
     spawnSync(process.execPath, [path.join(installed, file), ...words], {
