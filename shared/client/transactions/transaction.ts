@@ -126,6 +126,10 @@ export class Transaction {
     if (!transaction.#written.has(key)) transaction.#reads.assume(key, entry);
   }
 
+  static isAssumed(transaction: Transaction, key: string): boolean {
+    return transaction.#reads.isAssumed(key);
+  }
+
   /** Whether the commit has failed because of what the run has assumed. */
   static wasMisled(transaction: Transaction, error: unknown): boolean {
     return transaction.#reads.isAssumed(conflictingKey(error) ?? "");

@@ -51,8 +51,10 @@ export class StoredDefinition {
 
   /** @throws KvError NOT_READY, OUTDATED */
   async read(view: View): Promise<Seen> {
-    const value = await view.get(definitionKey(this.#root, view.copy));
-    this.#remember(view.copy, value);
+    const key = definitionKey(this.#root, view.copy);
+    const value = await view.get(key);
+    // A wrong assumption would make the next read of its copy look like a change.
+    if (!view.isAssumed?.(key)) this.#remember(view.copy, value);
     const seen = this.#parse(value);
     if (seen) return seen;
     throw this.#notReady("has no stored definition");
@@ -67,6 +69,7 @@ export class StoredDefinition {
     if (isReady) view.assume(definitionKey(this.#root, view.copy), known);
   }
 
+  /** A change of one copy outdates all, so that only one write pays for it. */
   #remember(copy: number, value: Value | undefined): void {
     const known = this.#copies[copy];
     if (value?.text !== this.#latest?.text || (known && known.version !== value?.version)) this.#copies = [];
@@ -110,7 +113,8 @@ export class StoredDefinition {
     const text = JSON.stringify(definition);
     const unchanged = isWhole && text === copies[0]?.text ? copies[0] : undefined;
     const value = unchanged ?? { text, expiry: {}, version: await this.#commit(copies, text, limits) };
-    this.#remember(0, value);
+    this.#copies = unchanged ? copies : [];
+    this.#latest = value;
     return this.#parse(value) as Seen;
   }
 

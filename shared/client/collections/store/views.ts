@@ -37,6 +37,8 @@ export interface View {
   /** A get that the caller has not asked for, and that so counts towards no limit. */
   guess(key: string): Promise<Value | undefined>;
   getMany(keys: readonly string[]): Promise<(Value | undefined)[]>;
+  /** Whether `get` returns an assumption for this key, and reads nothing. */
+  isAssumed?(key: string): boolean;
 }
 
 export type Scanner = Pick<Client, "scanPage">;
@@ -166,6 +168,10 @@ export class TransactionView implements QueryView {
     if (!this.mayAssume) return;
     const entry = value?.version === undefined ? null : new Entry({ key, version: value.version, value: value.text });
     Transaction.assume(this.#tx, key, entry);
+  }
+
+  isAssumed(key: string): boolean {
+    return Transaction.isAssumed(this.#tx, key);
   }
 
   /** @throws KvError if the transaction has ended, before a write can fail for another reason */

@@ -2,13 +2,27 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import fc from "fast-check";
 import { expect, test, vi } from "vitest";
+import { DEFINITION_COPIES, definitionKey, rootOf } from "../../../../shared/client/collections/model/format.ts";
 import { type ErrorCode, KvError } from "../../../../shared/errors.ts";
 import type { Fields } from "../../../../shared/json.ts";
 import { LONG } from "../../../support/long.ts";
-import { aroundCommits, declared, EMAIL, kv, names, prepared, stored, UNIQUE, type Users, useStore } from "./users.ts";
+import {
+  aroundCommits,
+  declared,
+  EMAIL,
+  fill,
+  kv,
+  names,
+  prepared,
+  stored,
+  UNIQUE,
+  type Users,
+  useStore,
+} from "./users.ts";
 
 useStore();
 
+const COPIES = Array.from({ length: DEFINITION_COPIES }, (_, copy) => definitionKey(rootOf("users"), copy));
 const bump = ({ runs = 0 }: Fields): Fields => ({ runs: Number(runs) + 1 });
 const endOf = (call: Promise<unknown>): Promise<unknown> => call.catch((error: unknown) => (error as KvError).code);
 
@@ -36,6 +50,47 @@ test("an insert reads nothing, and one insert pays for a changed definition", as
   await users.insert({ email: "second" });
   expect(get).not.toHaveBeenCalled();
   expect(await later.count("all", {})).toBe(35);
+});
+
+/** As a restore or an import does: each copy keeps its text, and gets a version of its own. */
+async function restoreDefinition(): Promise<void> {
+  for (const key of COPIES) await kv.put(key, (await kv.get(key))!.text());
+}
+
+/** How many updates run twice, if each copy of the definition is used three times. */
+async function repeatedRuns(users: Users, writers = 1): Promise<number> {
+  let repeated = 0;
+  const update = async (id: string): Promise<void> => {
+    let runs = 0;
+    await users.update(id, ({ rank }: Fields) => {
+      runs++;
+      return { rank: Number(rank) + 1 };
+    });
+    repeated += runs - 1;
+  };
+  for (let done = 0; done < 3 * COPIES.length; done += writers) await Promise.all(names(writers).map(update));
+  return repeated;
+}
+
+test.each([1, 4])("%d writers learn the versions of a restored definition, and prepare at once", async (writers) => {
+  const running = await prepared(UNIQUE);
+  await fill(running, names(writers));
+  await restoreDefinition();
+  for (const users of [running, declared(UNIQUE)]) {
+    expect(await repeatedRuns(users, writers)).toBeLessThanOrEqual(COPIES.length);
+    expect(await repeatedRuns(users, writers)).toBe(0);
+  }
+  expect(await repeatedRuns(await prepared(UNIQUE), writers)).toBe(0);
+});
+
+test("one write pays for a definition that a commit has replaced with the same text", async () => {
+  await fill(await prepared(UNIQUE), names(1));
+  const users = await prepared(UNIQUE);
+  expect(await repeatedRuns(users)).toBe(0);
+  const commit = kv.atomic();
+  for (const key of COPIES) commit.put(key, (await kv.get(key))!.text());
+  await commit.commit();
+  expect(await repeatedRuns(users)).toBe(1);
 });
 
 test("a write is not refused for a definition that it has only remembered", async () => {
