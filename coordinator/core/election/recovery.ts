@@ -20,7 +20,7 @@ import type { InspectResult } from "../../../shared/protocol/node-messages.ts";
 import { type Ballot, compare, type OwnerId } from "../../../shared/model/record.ts";
 
 /** The lost voters may have held elections that the others never saw. */
-const EPOCH_MARGIN = 1_024;
+export const EPOCH_MARGIN = 1_024;
 
 /** A node or coordinator that answered. */
 export interface RespondingNode extends InspectResult {

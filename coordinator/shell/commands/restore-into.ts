@@ -9,10 +9,10 @@ import { applicationsLines } from "./restore-applications.ts";
 import { checkFits, REPORT_EVERY_KEYS } from "./restore-plan.ts";
 
 /**
- * The lost store has used further epochs after its last backup. A larger margin would soon take
- * fencing tokens beyond a signed 64-bit integer, which ends at epoch 32,768.
+ * The lost store has used further epochs after its last backup, and a `recover` skips 1,024. A
+ * larger margin would soon take fencing tokens beyond a signed 64-bit integer, at epoch 32,768.
  */
-const EPOCH_MARGIN = 1_000;
+const EPOCH_MARGIN = 1_200;
 const TOO_LARGE_HINT = "a store of open cannot have it, so restore into a cluster with a larger --max-value";
 
 /** @throws UsageError */

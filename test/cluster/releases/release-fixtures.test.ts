@@ -148,7 +148,7 @@ describe.each(RELEASES)("%s", (release) => {
     }
   });
 
-  test("a store that is restored to the first hour begins 1,000 epochs above the backup", async () => {
+  test("a store that is restored to the first hour begins 1,200 epochs above the backup", async () => {
     await using kv = await openRestored("backup", expected.backup[0]?.at);
     expect(epochsOf(await entriesOf(kv))).toEqual([firstEpochAfter(expected.backup.at(-1)?.entries ?? {})]);
   });
@@ -212,7 +212,7 @@ describe.each(RELEASES)("%s", (release) => {
     });
 
   if (store && nightly) {
-    test("the folder of backup restores the state of each run, 1,000 epochs above the last one", async () => {
+    test("the folder of backup restores the state of each run, 1,200 epochs above the last one", async () => {
       for (const { at, entries } of [nightly, { at: "now", entries: store.data }]) {
         await using kv = await openRestored("nightly", at);
         const found = await entriesOf(kv);
@@ -501,7 +501,7 @@ function epochsOf(entries: Entries): number[] {
 }
 
 function firstEpochAfter(entries: Entries): number {
-  return Math.max(...epochsOf(entries)) + 1_000;
+  return Math.max(...epochsOf(entries)) + 1_200;
 }
 
 /** A restore is a series of new writes. */

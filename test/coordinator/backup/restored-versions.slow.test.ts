@@ -5,6 +5,7 @@ import { expect, test } from "vitest";
 import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
 import { BLOCK_BYTES } from "../../../coordinator/backup/folder/verify-file.ts";
 import * as directories from "../../../coordinator/cli/data-directories.ts";
+import { EPOCH_MARGIN as RECOVERY_EPOCH_MARGIN } from "../../../coordinator/core/election/recovery.ts";
 import * as newStores from "../../../coordinator/embedded/restored-store.ts";
 import { EPOCH_JUMP_MAX, EPOCH_MAX } from "../../../shared/limits.ts";
 import { parsePair } from "../../../shared/model/record.ts";
@@ -52,10 +53,16 @@ async function restoredPage(...words: readonly string[]): Promise<unknown> {
   return [page?.text(), parsePair(page?.version ?? "")?.[0]];
 }
 
-test("each restore of a folder begins 1,000 epochs above its highest, whatever --at says", async () => {
+test("each restore of a folder begins 1,200 epochs above its highest, whatever --at says", async () => {
   await writeChains([3, 9], [20, 5_000]);
-  expect(await restoredPage()).toEqual(["of epoch 5000", 6_000]);
-  expect(await restoredPage("--at", firstTime())).toEqual(["of epoch 3", 6_000]);
+  expect(await restoredPage()).toEqual(["of epoch 5000", 6_200]);
+  expect(await restoredPage("--at", firstTime())).toEqual(["of epoch 3", 6_200]);
+});
+
+test("a restored store begins above a cluster that was recovered after its last backup", async () => {
+  await writeChains([7]);
+  const [, epoch] = (await restoredPage()) as [string, number];
+  expect(epoch).toBeGreaterThan(7 + RECOVERY_EPOCH_MARGIN);
 });
 
 test.each([0, BLOCK_BYTES - 40, 3 * BLOCK_BYTES])(
@@ -63,7 +70,7 @@ test.each([0, BLOCK_BYTES - 40, 3 * BLOCK_BYTES])(
   async (bytes) => {
     await writeChains([3, 5_000], [4]);
     fs.appendFileSync(fileWith("of epoch 5000"), Buffer.alloc(bytes));
-    expect(await restoredPage()).toEqual(["of epoch 4", 6_000]);
+    expect(await restoredPage()).toEqual(["of epoch 4", 6_200]);
   },
 );
 
@@ -74,16 +81,16 @@ test("marks behind damage count, and unreadable files of other chains stop nothi
   fs.mkdirSync(path.join(backups(), "2020-01-01T00-00-00.000Z-whole.ndjson"));
   fs.writeFileSync(path.join(backups(), "2020-01-01T00-00-00.000Z-changes.ndjson"), "");
   expect((await restore()).errors).toContain(`--at ${at}`);
-  expect(await restoredPage("--at", at)).toEqual(["of epoch 3", 6_000]);
+  expect(await restoredPage("--at", at)).toEqual(["of epoch 3", 6_200]);
 });
 
 test("N2: the limit on a jump of the epoch does not apply", async () => {
   await writeChains([2 * EPOCH_JUMP_MAX]);
-  expect(await restoredPage()).toContain(2 * EPOCH_JUMP_MAX + 1_000);
+  expect(await restoredPage()).toContain(2 * EPOCH_JUMP_MAX + 1_200);
 });
 
 test("a folder that leaves no epochs is refused before the first write", async () => {
-  await writeChains([EPOCH_MAX - 1_000]);
+  await writeChains([EPOCH_MAX - 1_200]);
   expect(await restore()).toMatchObject({ status: 2, errors: expect.stringContaining("too high") as unknown });
   expect(fs.existsSync(data)).toBe(false);
 });
