@@ -4,6 +4,7 @@
 //
 //   increment({ value: "41", … }, { by: "1" })   →   write "42", answer { value: "42", … }
 import { KvError } from "../../../shared/errors.ts";
+import { type Condition, conditionOf } from "../../../shared/protocol/atomic.ts";
 import type { RequestOf, UpdateName } from "../../../shared/protocol/operations.ts";
 import { format, valueBytes, type Version, type WireValue } from "../../../shared/model/record.ts";
 import { concatValues, sameValue, textOf } from "../../../shared/model/value.ts";
@@ -163,25 +164,25 @@ export function lifetimeOf({ expiresAt }: Pick<Content, "expiresAt">, time: numb
 
 type Conditional = Omit<RequestOf<"put">, "id"> | Omit<RequestOf<"delete">, "id">;
 
-/** The error, if a condition of the request does not hold. */
+/** For each condition, what it expects of the key. Undefined if it holds. */
+const UNMET: Readonly<Record<Condition, (current: Current, request: Conditional) => string | undefined>> = {
+  ifVersion: ({ value, version }, { ifVersion }) =>
+    value !== null && format(version) === ifVersion ? undefined : `be at version ${ifVersion}`,
+  ifValue: ({ value }, { ifValue }) =>
+    value !== null && value !== OMITTED && sameValue(value, ifValue as WireValue) ? undefined : "have the given value",
+  ifAbsent: ({ value }) => (value === null ? undefined : "be absent"),
+  ifPresent: ({ value }) => (value === null ? "have a value" : undefined),
+};
+
+/** The error, if the condition of the request does not hold. */
 export function unmetCondition(current: Current, request: Conditional): KvError | undefined {
-  const wanted = brokenCondition(current, request);
+  const condition = conditionOf(request.op, request);
+  const wanted = condition && UNMET[condition](current, request);
   if (wanted === undefined) return undefined;
   const { value, version } = current;
   const found = value === null ? "the key is absent" : `the current version is ${format(version)}`;
   const details = value === null ? {} : { version: format(version) };
   return new KvError("CONDITION_FAILED", `expected "${request.key}" to ${wanted}, but ${found}`, details);
-}
-
-/** Describes the condition of the request that is not met, if any. */
-function brokenCondition({ value, version }: Current, request: Conditional): string | undefined {
-  const { ifVersion, ifValue } = request;
-  if (request.op === "put" && request.ifAbsent === true && value !== null) return "be absent";
-  if (request.op === "put" && request.ifPresent === true && value === null) return "have a value";
-  if (ifVersion !== undefined && (value === null || format(version) !== ifVersion)) return `be at version ${ifVersion}`;
-  if (ifValue !== undefined && (value === null || value === OMITTED || !sameValue(value, ifValue)))
-    return "have the given value";
-  return undefined;
 }
 
 /** The previous value, if the request asks for it. */

@@ -1,6 +1,7 @@
 // Validates the arguments of a single-key write, and builds its message.
 
 import { KvError } from "../../errors.ts";
+import { conditionOf } from "../../protocol/atomic.ts";
 import { isDecimal } from "../../protocol/fields.ts";
 import type { Level, UpdateName } from "../../protocol/operations.ts";
 import { wireBounds } from "../values/bounds.ts";
@@ -63,10 +64,12 @@ export function updateMessage(
 /** The request fields that go into `UpdateMessage.more`. Undefined if there are none. */
 function fieldsOf(op: UpdateName, options: UpdateOptions, { level, valueBytesMax }: Defaults): object | undefined {
   if (op === "put" && options === NO_OPTIONS) return undefined;
-  const { consistency = level, timeoutMs: _timeoutMs, signal: _signal, ttlMs, ...rest } = options;
-  const { expiresAt, ifValue, found = op === "delete" && consistency !== "one", ...others } = rest;
+  const { consistency = level, timeoutMs: _timeoutMs, signal: _signal, ttlMs, ifValue, ...rest } = options;
+  const { expiresAt, found = op === "delete" && consistency !== "one", ...others } = rest;
+  const condition = conditionOf("put", options);
   const all = {
     ...others,
+    ...(condition && { [condition]: options[condition] }), // `others` lacks the getters of a class
     ...(found && { found }),
     ...(ttlMs === null && { ttlMs }),
     ...(expiresAt && { expiresAt: expiresAt.getTime() }),

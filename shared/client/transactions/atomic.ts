@@ -2,7 +2,15 @@
 //
 //   await kv.atomic().check("ann@b.c", null).put("ann@b.c", "1").put("user:1", json).commit();
 import { KvError } from "../../errors.ts";
-import { atomicBytes, type AtomicCheck, type AtomicRequest, type KeyChange } from "../../protocol/atomic.ts";
+import {
+  atomicBytes,
+  type AtomicCheck,
+  type AtomicRequest,
+  conditionOf,
+  DELETE_CONDITIONS,
+  type KeyChange,
+  type WithConditions,
+} from "../../protocol/atomic.ts";
 import type { WireValue } from "../../model/record.ts";
 import { wireBounds } from "../values/bounds.ts";
 import { knownOptions } from "../warnings/warnings.ts";
@@ -97,7 +105,7 @@ export class Atomic {
     this.#checkIsOpen();
     checkKey(key);
     checkOptions("put in a transaction", options);
-    const { ttlMs, expiresAt, keepTtl = false, ifAbsent = false, ifPresent = false } = options;
+    const { ttlMs, expiresAt, keepTtl = false } = options;
     this.#changes.push({
       op: "put",
       key,
@@ -105,9 +113,7 @@ export class Atomic {
       ...(ttlMs !== undefined && { ttlMs }),
       ...(expiresAt && { expiresAt: expiresAt.getTime() }),
       ...(keepTtl && { keepTtl }),
-      ...(ifAbsent && { ifAbsent }),
-      ...(ifPresent && { ifPresent }),
-      ...this.#wireConditions(options),
+      ...this.#wireCondition("put", options),
     });
     return this;
   }
@@ -124,15 +130,16 @@ export class Atomic {
   delete(key: string, options?: Conditions): this {
     this.#checkIsOpen();
     checkKey(key);
-    const conditions = knownOptions("delete in a transaction", options, ["ifVersion", "ifValue"]);
+    const conditions = knownOptions("delete in a transaction", options, DELETE_CONDITIONS);
     checkOptions("delete", conditions);
-    this.#changes.push({ op: "delete", key, ...this.#wireConditions(conditions) });
+    this.#changes.push({ op: "delete", key, ...this.#wireCondition("delete", conditions) });
     return this;
   }
 
-  #wireConditions({ ifVersion, ifValue }: Conditions): { readonly ifVersion?: string; readonly ifValue?: WireValue } {
-    if (ifVersion !== undefined) return { ifVersion };
-    return ifValue === undefined ? {} : { ifValue: this.#host.wireValue(ifValue) };
+  #wireCondition(op: "put" | "delete", options: WithConditions): object | undefined {
+    const name = conditionOf(op, options);
+    if (name === undefined) return undefined;
+    return { [name]: name === "ifValue" ? this.#host.wireValue(options.ifValue) : options[name] };
   }
 
   /**

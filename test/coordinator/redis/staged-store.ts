@@ -2,7 +2,7 @@
 // it reads through to that store, and buffers its writes until `commit`.
 import { expect } from "vitest";
 import { Atomic } from "../../../shared/client/transactions/atomic.ts";
-import type { AtomicRequest, KeyChange } from "../../../shared/protocol/atomic.ts";
+import { type AtomicRequest, CONDITIONS, type KeyChange } from "../../../shared/protocol/atomic.ts";
 import type { Counter } from "../../../shared/client/client.ts";
 import type { Store } from "../../../coordinator/redis/store.ts";
 import { Entry } from "../../../shared/client/values/entry.ts";
@@ -223,7 +223,7 @@ const UNKNOWN: Staged = { current: { value: null, expiresAt: 0, version: ZERO },
 
 /** Whether this is a blind write. */
 function isBlind(request: object): boolean {
-  const fields = ["keepTtl", "ifVersion", "ifValue", "ifAbsent", "ifPresent", "previous"];
+  const fields = ["keepTtl", ...CONDITIONS, "previous"];
   return "op" in request && request.op === "put" && !fields.some((name) => name in request);
 }
 
