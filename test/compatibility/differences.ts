@@ -7,7 +7,12 @@ export interface Intended {
   readonly answers: readonly string[];
 }
 
-export const INTENDED: readonly Intended[] = [];
+export const INTENDED: readonly Intended[] = [
+  {
+    reason: "`ifVersion: null` was refused, and now means that the key must be absent.",
+    answers: ["put with ifVersion = null", "delete with ifVersion = null"],
+  },
+];
 
 /** The calls that write, by their owner. */
 const WRITERS = {

@@ -176,14 +176,14 @@ async function commitSingleKey(
   item: Item | null,
   version: string | null | undefined,
 ): Promise<void> {
-  const options = unordered({ consistency, ifVersion: version ?? undefined });
+  const options = unordered({ consistency, ...(version !== undefined && { ifVersion: version }) });
   if (item === null) {
     if (version !== null) await kv.delete(key, options);
     return;
   }
   const stored = encodeValue(item.value);
   try {
-    await kv.put(key, stored, { ...expiryOf(item), ...options, ifAbsent: version === null || undefined });
+    await kv.put(key, stored, { ...expiryOf(item), ...options });
   } finally {
     warnings.measure(key, stored);
   }

@@ -44,6 +44,12 @@ export interface AtomicHost {
   ) => Promise<Committed>;
 }
 
+/**
+ * The protocol's delete has no `ifAbsent`, but a put that has already expired leaves the key absent
+ * (E7). A check would miss earlier changes of the key, and its failure would count as a conflict.
+ */
+const DELETE_IF_ABSENT = { op: "put", value: "", expiresAt: 1, ifAbsent: true } as const;
+
 type Precondition = (options: CommitOptions) => Promise<void>;
 
 /**
@@ -69,9 +75,11 @@ export class Atomic {
     return #host in changes ? changes.#host.client : undefined;
   }
 
-  /** For transactions: the change that was just added, as it will be sent. */
+  /** For transactions: the change that was just added. */
   static lastChangeOf(changes: Atomic): KeyChange {
-    return changes.#changes.at(-1) as KeyChange;
+    const change = changes.#changes.at(-1) as KeyChange;
+    const isDelete = change.op === "put" && change.ifAbsent && change.expiresAt === DELETE_IF_ABSENT.expiresAt;
+    return isDelete ? { ...change, op: "delete" } : change;
   }
 
   /** For transactions: the ranges that they have read. */
@@ -101,7 +109,11 @@ export class Atomic {
   }
 
   /** Stores a value, with the expiry and the condition that `kv.put` takes. */
-  put(key: string, value: string | Uint8Array, options: ChangeOptions = NO_OPTIONS): this {
+  put(
+    key: string,
+    value: string | Uint8Array,
+    options: Omit<ChangeOptions, "ifVersion"> & { readonly ifVersion?: string | null | undefined } = NO_OPTIONS,
+  ): this {
     this.#checkIsOpen();
     checkKey(key);
     checkOptions("put in a transaction", options);
@@ -119,26 +131,38 @@ export class Atomic {
   }
 
   /** Stores a value as JSON, as `kv.putJson` does. */
-  putJson<Value>(key: string, value: Value, options?: ChangeOptions): this {
+  putJson<Value>(
+    key: string,
+    value: Value,
+    options?: Omit<ChangeOptions, "ifVersion"> & { readonly ifVersion?: string | null | undefined },
+  ): this {
     return this.put(key, toJson(key, value), options);
   }
 
   /** Deletes the key if it exists, or on a condition, as `kv.delete` does. */
-  delete(key: string, options: Conditions | undefined): this;
+  delete(
+    key: string,
+    options: (Omit<Conditions, "ifVersion"> & { readonly ifVersion?: string | null | undefined }) | undefined,
+  ): this;
   // A signature of its own, so that it can be the callback of `forEach`.
   delete(key: string): this;
-  delete(key: string, options?: Conditions): this {
+  delete(
+    key: string,
+    options?: Omit<Conditions, "ifVersion"> & { readonly ifVersion?: string | null | undefined },
+  ): this {
     this.#checkIsOpen();
     checkKey(key);
     const conditions = knownOptions("delete in a transaction", options, DELETE_CONDITIONS);
     checkOptions("delete", conditions);
-    this.#changes.push({ op: "delete", key, ...this.#wireCondition("delete", conditions) });
+    if (conditions.ifVersion === null) this.#changes.push({ ...DELETE_IF_ABSENT, key });
+    else this.#changes.push({ op: "delete", key, ...this.#wireCondition("delete", conditions) });
     return this;
   }
 
   #wireCondition(op: "put" | "delete", options: WithConditions): object | undefined {
     const name = conditionOf(op, options);
     if (name === undefined) return undefined;
+    if (options.ifVersion === null) return { ifAbsent: true };
     return { [name]: name === "ifValue" ? this.#host.wireValue(options.ifValue) : options[name] };
   }
 

@@ -237,7 +237,11 @@ export class Transaction {
    * @example
    * tx.put("email:ann@example.org", "user:7", { ifAbsent: true });
    */
-  put(key: string, value: string | Uint8Array, options?: ChangeOptions): void {
+  put(
+    key: string,
+    value: string | Uint8Array,
+    options?: Omit<ChangeOptions, "ifVersion"> & { readonly ifVersion?: string | null | undefined },
+  ): void {
     this.#changes.put(key, value, options);
     this.#recordChange();
   }
@@ -247,7 +251,11 @@ export class Transaction {
    * @example
    * tx.putJson("user:7", { name: "Ann" });
    */
-  putJson<Value>(key: string, value: Value, options?: ChangeOptions): void {
+  putJson<Value>(
+    key: string,
+    value: Value,
+    options?: Omit<ChangeOptions, "ifVersion"> & { readonly ifVersion?: string | null | undefined },
+  ): void {
     this.put(key, toJson(key, value), options);
   }
 
@@ -256,10 +264,16 @@ export class Transaction {
    * @example
    * tx.delete("cart:ann~tea");
    */
-  delete(key: string, options: Conditions | undefined): void;
+  delete(
+    key: string,
+    options: (Omit<Conditions, "ifVersion"> & { readonly ifVersion?: string | null | undefined }) | undefined,
+  ): void;
   // A signature of its own, so that it can be the callback of `forEach`.
   delete(key: string): void;
-  delete(key: string, options?: Conditions): void {
+  delete(
+    key: string,
+    options?: Omit<Conditions, "ifVersion"> & { readonly ifVersion?: string | null | undefined },
+  ): void {
     this.#changes.delete(key, options);
     this.#recordChange();
   }

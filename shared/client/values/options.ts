@@ -16,6 +16,7 @@ import { type Level, LEVELS } from "../../protocol/operations.ts";
 import { partitionKeyOf } from "../../model/hash.ts";
 import { checkSortedScan } from "../../protocol/sorted-scan.ts";
 import type { WireValue } from "../../model/record.ts";
+import { type OrAbsent, warnOfUndefinedVersion } from "./absent-version.ts";
 import type { Entry } from "./entry.ts";
 import { checkSchema, type StandardSchema } from "./schema.ts";
 
@@ -72,8 +73,8 @@ export interface OperationOptions {
 /** Conditional writes (compare-and-set). Use at most one condition, and not at level `one`. */
 export interface Conditions {
   /**
-   * Only if this is still the current version. `undefined` sets no condition: to create a key that
-   * was absent, use `ifAbsent`.
+   * Only if this is still the current version. The methods also take null: only if the key is
+   * absent. `undefined` sets no condition, and warns, so write `entry?.version ?? null`.
    */
   readonly ifVersion?: string | undefined;
   /** Only if the key has this value. */
@@ -285,7 +286,7 @@ type Method = Exclude<keyof typeof NAMES, "scan" | "tx.scan" | "count with a pre
  */
 export function checkOptions(
   method: Method,
-  options: PutOptions | ExpireOptions | IncrementOptions,
+  options: OrAbsent<PutOptions> | ExpireOptions | IncrementOptions,
   level?: Level,
 ): void {
   if (options === NO_OPTIONS) return;
@@ -338,10 +339,10 @@ export function checkIsCommitted(version: string | null | undefined): void {
     throw bad("a transaction's own write has no version: leave out the condition, or get the key after the commit");
 }
 
-function checkCombination(options: PutOptions | ExpireOptions, level: Level | undefined): void {
-  const { ifVersion, expiresAt } = options as PutOptions;
-  if (ifVersion !== undefined && (typeof ifVersion !== "string" || ifVersion === ""))
-    throw bad("ifVersion must be a version that put or get returned, such as 3.1042");
+function checkCombination(options: OrAbsent<PutOptions> | ExpireOptions, level: Level | undefined): void {
+  const { ifVersion = null, expiresAt } = options as OrAbsent<PutOptions>;
+  if (ifVersion !== null && (typeof ifVersion !== "string" || ifVersion === ""))
+    throw bad("ifVersion must be a version that put or get returned, such as 3.1042, or null");
   checkIsCommitted(ifVersion);
   if (expiresAt !== undefined && !(types.isDate(expiresAt) && expiresAt.getTime() > 0))
     throw bad("expiresAt must be a Date after 1970");
@@ -350,6 +351,7 @@ function checkCombination(options: PutOptions | ExpireOptions, level: Level | un
   if (conditions.length > 0 && level === "one") throw bad("a condition needs consistency quorum or all, not one");
   const lifetimes = givenOf(options, LIFETIMES);
   if (lifetimes.length > 1) throw bad(`use either ${lifetimes.join(" or ")}, not both`);
+  if (conditions.length === 0 && "ifVersion" in options) warnOfUndefinedVersion();
 }
 
 /** Not an operator's token, which a program would get without asking for it. */

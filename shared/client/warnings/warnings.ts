@@ -47,5 +47,7 @@ export function knownOptions<Options extends object>(
   if (!isObject(options)) return {};
   const other = Object.keys(options).find((name) => !(known as readonly string[]).includes(name));
   if (other !== undefined) warnOnce(call, `ignores ${other}: it has only the options ${known.join(", ")}`);
-  return Object.fromEntries(known.map((name) => [name, options[name]])) as Partial<Options>;
+  return Object.fromEntries(
+    known.filter((name) => name in options).map((name) => [name, options[name]]),
+  ) as Partial<Options>;
 }

@@ -42,6 +42,13 @@ const PROGRAMS = {
     export const text: string = (await kv.count({ prefix: "orders~" })).count.toFixed();
     export const { estimate }: { estimate: number } = await kv.count({ timeoutMs: 1 });
     export const double: Pick<KvClient, "count"> = { count: async () => ({ count: 1, estimate: 3 }) };`,
+  c56ad686: `
+    import type { ChangeOptions, Conditions, DeleteOptions, KvClient, PutOptions, Written } from "holdfast";
+    type Options = PutOptions | DeleteOptions | ChangeOptions | Conditions;
+    export const versionOf = (version: Options["ifVersion"]): string | undefined => version;
+    export const put = (options: PutOptions): Promise<Written> => kv.put("a", "1", options);
+    const fake = (_key: string, _value: unknown, options: PutOptions = {}) => put(options);
+    export const double: Pick<KvClient, "put"> = { put: fake };`,
 };
 
 const hasHistory = hasReleases();
@@ -50,6 +57,18 @@ beforeAll(() => buildProgram());
 
 test("programs that read options back, or have test doubles, compile", () => {
   expect(compile(PROGRAMS)).toBe("");
+});
+
+test("every write takes the version of an entry that may be absent", () => {
+  const program = `
+    const entry = await kv.get("a");
+    await kv.put("a", "1", { ifVersion: entry?.version ?? null, ttlMs: 1 });
+    export const options = { ifVersion: entry?.version ?? null };
+    await Promise.all([kv.putJson("a", 1, options), kv.putMany([], options)]);
+    await Promise.all([kv.delete("a", options), kv.deleteMany([], options)]);
+    kv.atomic().put("a", "1", options).putJson("a", 1, options).delete("a", options);
+    await kv.transaction((tx) => [tx.put("a", "1", options), tx.putJson("a", 1, options), tx.delete("a", options)]);`;
+  expect(compile({ program })).toBe("");
 });
 
 test("the compiler still finds mistakes", () => {

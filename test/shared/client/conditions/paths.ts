@@ -22,6 +22,7 @@ export const EXAMPLES: Readonly<Record<Condition | ConditionalOption, [Example, 
   ifVersion: [
     { wanted: (stored) => stored?.version ?? "1.1", holds: "if present" },
     { wanted: () => "1.999999999", holds: "never" },
+    { wanted: () => null, holds: "if absent" },
   ],
   ifValue: [
     { wanted: (stored) => stored?.text() ?? "", holds: "if present" },

@@ -21,6 +21,7 @@ const KEYS = ["a", "b"];
 const VALUE = fc.constantFrom("", "7", "m".repeat(100), "l".repeat(70_000));
 const KEY = fc.constantFrom(...KEYS);
 const IF_VALUE = fc.record({ ifValue: VALUE });
+const IF_NO_VERSION = { ifVersion: null };
 const CHANGE = fc.oneof(
   fc.record({
     op: fc.constant("put" as const),
@@ -32,9 +33,13 @@ const CHANGE = fc.oneof(
       { keepTtl: true },
       { expiresAt: new Date(1) },
     ),
-    condition: fc.oneof(fc.constantFrom({}, { ifAbsent: true }, { ifPresent: true }), IF_VALUE),
+    condition: fc.oneof(fc.constantFrom({}, { ifAbsent: true }, { ifPresent: true }, IF_NO_VERSION), IF_VALUE),
   }),
-  fc.record({ op: fc.constant("delete" as const), key: KEY, condition: fc.oneof(fc.constant({}), IF_VALUE) }),
+  fc.record({
+    op: fc.constant("delete" as const),
+    key: KEY,
+    condition: fc.oneof(fc.constantFrom({}, IF_NO_VERSION), IF_VALUE),
+  }),
   fc.record({ op: fc.constant("increment" as const), key: KEY, lifetime: fc.constantFrom({}, { ttlMs: 3 * HOUR_MS }) }),
 );
 type Change = typeof CHANGE extends fc.Arbitrary<infer Value> ? Value : never;

@@ -185,7 +185,11 @@ function conditionsOf(
   message: MessageOf<"put" | "delete">,
 ): OperationOptions & Pick<PutOptions, "ifVersion" | "ifValue"> {
   const { ifVersion, ifValue } = message;
-  return { ...optionsOf(message), ifVersion, ifValue: ifValue === undefined ? undefined : textOf(ifValue) };
+  return {
+    ...optionsOf(message),
+    ...(ifVersion !== undefined && { ifVersion }),
+    ...(ifValue !== undefined && { ifValue: textOf(ifValue) }),
+  };
 }
 
 function putOptionsOf(message: MessageOf<"put">): PutOptions {
