@@ -2,7 +2,7 @@
 import type { Message } from "../world/network.ts";
 import { damageValue } from "./healing.ts";
 import { retryFields } from "./retries.ts";
-import { A, B, C, KEY, resultOf, type Script, type Scripts, sentBy, step, writes } from "./script.ts";
+import { A, B, C, FIRST, KEY, resultOf, type Script, type Scripts, SECOND, sentBy, step, writes } from "./script.ts";
 
 const INCREMENT = { op: "increment", key: KEY };
 
@@ -59,6 +59,39 @@ function overtakenDelete(deleteId: string, putId: string): Script {
   };
 }
 
+/**
+ * Only A gets Ann's increment. The second leader commits Bob's without it, and dies before it writes
+ * the key. The third reads A, and so repairs the key to Ann's value before it writes Bob's.
+ * @param diesAfterRepair A fourth leader then finds replicas that agree.
+ */
+function recoveredOverAbandoned(diesAfterRepair: boolean): Script {
+  return {
+    run(cluster) {
+      const { world } = cluster;
+      const first = { ...INCREMENT, by: "100", operation: "ann#1" };
+      const retry = { ...first, ...retryFields(cluster) };
+      const deliverAnns = cluster.drop(writes({ to: [B, C], key: KEY }));
+      cluster.ask({ ...first, timeoutMs: 50 });
+      const hearA = cluster.drop(sentBy(A));
+      cluster.failOver();
+      deliverAnns();
+      const bobs = writes({ key: KEY, value: "1" });
+      const deliverBobs = cluster.drop(bobs);
+      cluster.must({ op: "atomic", changes: [INCREMENT], operation: "bob!1" });
+      world.crashCoordinator(SECOND);
+      world.crashNode(B);
+      hearA();
+      world.startCoordinator(FIRST);
+      cluster.runUntilSent((passing) => passing.from === FIRST && bobs(passing));
+      if (diesAfterRepair) cluster.failOver();
+      deliverBobs();
+      return [resultOf(cluster.ask({ ...retry, timeoutMs: 10_000 })), cluster.get()];
+    },
+    withRule: ["TIMEOUT", "1"],
+    withoutRule: ["100", "1"],
+  };
+}
+
 export const RECEIPT_SCRIPTS: Scripts = {
   C21: { run: retriesOf(INCREMENT), withRule: ["1", "3", "3"], withoutRule: ["3", "4", "4"] },
 
@@ -109,6 +142,9 @@ export const RECEIPT_SCRIPTS: Scripts = {
     withRule: ["12", "12"],
     withoutRule: ["11", "2"],
   },
+
+  "C21-recovered": recoveredOverAbandoned(false),
+  "C21-repaired": recoveredOverAbandoned(true),
 
   "C21-order": overtakenDelete("ann#9", "ann#10"),
   "C21-old-id": overtakenDelete("ann:2", "ann:1"),

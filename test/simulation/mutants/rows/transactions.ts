@@ -61,6 +61,8 @@ export const TRANSACTIONS: Table = {
     ["T11", "yield* wait(locked.#predecessor.#written)", "undefined"],
   ],
   "coordinator/core/transactions/recovery.ts": [
+    ["C21-recovered", "mayBeAbandoned(agreed, id)", "false"],
+    ["C21-repaired", "locked.omitReceipt()", "agreed.version[0] === this.#epoch.number && locked.omitReceipt()"],
     ["N14-recovery", 'agreed.code === "DAMAGED"', "false"],
     ["T7-damaged", "this.#isBeyondRepair(locked)", "false"],
     ["T7-unrepairable", "intact.length < sealQuorum(members.length)", "false"],
