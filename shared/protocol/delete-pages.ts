@@ -1,5 +1,5 @@
 // Deletes the keys of a scan, one page after the other, for `kv.deletePrefix` and the shell.
-import { KvError } from "../errors.ts";
+import { ERRORS, KvError } from "../errors.ts";
 
 const CONCURRENT_DELETES = 500;
 
@@ -39,9 +39,7 @@ export function partlyDeleted(call: string, error: unknown, deleted: number): un
   if (!(error instanceof KvError) || deleted === 0) return error;
   const known = error.details["aborted"] === true ? "TIMEOUT" : "PARTIAL";
   const text = `${call} stopped after ${deleted} keys; call it again to delete the rest. Its last request: ${error.message}`;
-  return new KvError(error.outcome === "unknown" ? error.code : known, text, {
-    ...error.details,
-    deleted,
-    last: error.code,
-  });
+  const { outcome: _ofLastRequest, ...details } = error.details;
+  const code = ERRORS[error.code].outcome === "unknown" ? error.code : known;
+  return new KvError(code, text, { ...details, deleted, last: error.code });
 }

@@ -5,7 +5,7 @@
 // Reads are not from a snapshot. So the function's result or exception only counts once its read
 // set has been validated.
 import { allSettled } from "../../all-settled.ts";
-import { type ErrorCode, KvError, MAY_HAVE_HAPPENED } from "../../errors.ts";
+import { type ErrorCode, KvError, MAY_HAVE_HAPPENED, withOutcome } from "../../errors.ts";
 import { SCAN_LIMIT_DEFAULT } from "../../limits.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { clearTimeout, setTimeout, within } from "../../process/timers.ts";
@@ -138,10 +138,11 @@ export class Transaction {
   /** For collections: reads within its limits, which miss its writes and are not validated. */
   static unchecked(transaction: Transaction): Reads {
     return {
-      get: async (key) => await transaction.#store.get(key, { ...transaction.#limits, consistency: "quorum" }),
+      get: async (key) => await transaction.#fetch(key, transaction.#limits),
       scanPage: ({ prefix, from, to, reverse, values, pageKeys, cursor }) => {
         const { timeoutMs, signal } = transaction.#limits;
-        return transaction.#store.scanPage({ prefix, from, to, reverse, values, pageKeys, cursor, timeoutMs, signal });
+        const options = { prefix, from, to, reverse, values, pageKeys, cursor, timeoutMs, signal };
+        return transaction.#store.scanPage(options).catch(readFailed);
       },
     };
   }
@@ -168,13 +169,17 @@ export class Transaction {
     if (state.name === "sealed" && state.by === "tx.commit") return await this.#getAfter(state.commit, key);
     const change = this.#written.get(key);
     if (change) return bufferedEntry(change, Atomic.clientOf(this.#atomic));
-    // At level `one`, every run might read the same stale value.
-    return await this.#reads.read(key, () => this.#store.get(key, { ...this.#limits, consistency: "quorum" }));
+    return await this.#reads.read(key, () => this.#fetch(key, this.#limits));
   }
 
   async #getAfter(commit: Promise<unknown>, key: string): Promise<Entry | null> {
     await commit;
-    return await this.#store.get(key, { ...this.#options, consistency: "quorum" });
+    return await this.#fetch(key, this.#options);
+  }
+
+  #fetch(key: string, limits: CommitOptions): Promise<Entry | null> {
+    // At level `one`, every run might read the same stale value.
+    return this.#store.get(key, { ...limits, consistency: "quorum" }).catch(readFailed);
   }
 
   /**
@@ -335,11 +340,11 @@ export class Transaction {
       tx.#state = { name: "committing", commit: tx.#send(false), by: "return" };
     if ("commit" in tx.#state) {
       await tx.#state.commit;
-      return await running;
+      return afterCommit(await running);
     }
     tx.#state = { name: "aborted" };
     if (!ended) throw await tx.#errorAtDeadline();
-    await tx.#send(true);
+    await tx.#send(true).catch(readFailed);
     return ended;
   }
 
@@ -434,6 +439,19 @@ export class Transaction {
     Transaction.checkIsOpen(this);
     return this.#atomic;
   }
+}
+
+/** C8: a read, or the validation of reads, changes nothing, even if it times out. */
+function readFailed(error: unknown): never {
+  throw withOutcome(error, "failed");
+}
+
+/** C8: after `tx.commit()`, the function may pass on an error of `readFailed`. */
+function afterCommit<Result>(ended: PromiseSettledResult<Result>): PromiseSettledResult<Result> {
+  if (ended.status === "fulfilled") return ended;
+  const error: unknown = ended.reason;
+  const isOfRead = error instanceof KvError && error.details["outcome"] === "failed";
+  return isOfRead ? { status: "rejected", reason: withOutcome(error, "unknown") } : ended;
 }
 
 function hasEnded(): KvError {

@@ -1,6 +1,6 @@
 // Scripted scenarios for the rules that the client library keeps.
 import { setImmediate as nextIteration } from "node:timers/promises";
-import { attempt, type KvClient } from "../../../shared/client/client.ts";
+import { attempt, type KvClient, type Transaction } from "../../../shared/client/client.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { constantId } from "../mutants/thresholds.ts";
 import { sleep } from "../workloads/application.ts";
@@ -49,6 +49,10 @@ export function failure(error: unknown): string {
 
 export function outcomeOf(error: KvError): string {
   return error.outcome;
+}
+
+function endOf({ code, outcome }: KvError): string {
+  return `${code} ${outcome}`;
 }
 
 export const CLIENT_LIBRARY_SCRIPTS: Scripts = {
@@ -176,6 +180,40 @@ export const CLIENT_LIBRARY_SCRIPTS: Scripts = {
     },
     withRule: 2,
     withoutRule: "unknown",
+  },
+
+  // No answer arrives for a get, a scan, or the validation after the function has thrown.
+  "C8-unsent": {
+    run: (cluster) =>
+      withClient(cluster, async (kv) => {
+        const deliverAgain = loseAnswers(cluster);
+        const refuse = async (tx: Transaction): Promise<void> => {
+          await Promise.all([tx.get(KEY), tx.get("other")]);
+          throw new Error("sold out");
+        };
+        const works = [refuse, (tx: Transaction) => tx.get(KEY), (tx: Transaction) => tx.scan({ prefix: "a~" }).next()];
+        const ends: unknown[] = [];
+        for (const work of works) ends.push(await kv.transaction<unknown>(work, { timeoutMs: 500 }).catch(endOf));
+        deliverAgain();
+        return ends;
+      }),
+    withRule: ["TIMEOUT failed", "TIMEOUT failed", "TIMEOUT failed"],
+    withoutRule: ["TIMEOUT unknown", "TIMEOUT unknown", "TIMEOUT unknown"],
+  },
+
+  "C8-committed": {
+    run: (cluster) =>
+      withClient(cluster, async (kv) => {
+        const work = async (tx: Transaction): Promise<unknown> => {
+          tx.put(KEY, "new");
+          await tx.commit();
+          const deliverAgain = cluster.drop(({ to }) => to === CLIENT);
+          return await tx.get(KEY).finally(deliverAgain);
+        };
+        return [await kv.transaction(work, { timeoutMs: 500 }).catch(outcomeOf), (await kv.get(KEY))?.text()];
+      }),
+    withRule: ["unknown", "new"],
+    withoutRule: ["failed", "new"],
   },
 
   // A watch has begun at "now". Its leader dies before a change or a cursor has arrived.

@@ -8,7 +8,7 @@ import { asResult } from "../workloads/collections/library-calls.ts";
 import { type Instance, instanceOf, type Issues, NAME, schemaOf } from "../workloads/collections/releases.ts";
 import { allowStalls, stall } from "../workloads/collections/stalls.ts";
 import { loseAnswers, outcomeOf, withClient } from "./client-library.ts";
-import type { Script, ScriptedCluster, Scripts } from "./script.ts";
+import { B, C, type Script, type ScriptedCluster, type Scripts } from "./script.ts";
 
 const ANN = { owner: "ann" };
 const SMALL_PAGES = { [constantId("shared/client/collections/store/walk.ts", "PAGE_KEYS")]: 1 };
@@ -436,6 +436,22 @@ export const COLLECTION_SCRIPTS: Scripts = {
     }),
     withRule: [0, [], ["b"]],
     withoutRule: [0, [], []],
+  },
+
+  // The quorum is lost between two commits of a load. The next load stores nothing.
+  "I11-outcome": {
+    run: withIssues(async ({ old }, { world }) => {
+      async function* records(): AsyncGenerator<Fields> {
+        yield issue("b");
+        await sleep(500);
+        for (const node of [B, C]) world.crashNode(node);
+        await sleep(3_000);
+        yield issue("c");
+      }
+      return [await old.insertMany(records()).catch(outcomeOf), await old.insertMany([issue("d")]).catch(outcomeOf)];
+    }),
+    withRule: ["unknown", "failed"],
+    withoutRule: ["failed", "failed"],
   },
 
   I12: {

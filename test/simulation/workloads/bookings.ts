@@ -6,6 +6,7 @@ import { KvError } from "../../../shared/errors.ts";
 import { nextKey } from "../../../shared/model/record.ts";
 import type { Listed } from "../checkers/phantoms.ts";
 import { type AtomicRecord, checkAtomic } from "../checkers/serializability.ts";
+import { checkedTransaction } from "../checkers/unsent-commits.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
 import type { World } from "../world/world.ts";
 import type { Application, ApplicationContext } from "./application.ts";
@@ -65,7 +66,7 @@ export class Bookings implements Application {
       // Only this call returns the version, which the checker needs.
       return await tx.commit();
     };
-    await this.#record(() => run as Run, kv.transaction(work));
+    await this.#record(() => run as Run, checkedTransaction(kv, work));
   }
 
   async #scan(tx: Transaction, run: Run, random: Random): Promise<void> {

@@ -3,12 +3,16 @@
 // lost what the wallets have gained, and that agrees with the outcomes that the clients were told.
 import { type KvClient, KvError, type Transaction } from "../../../shared/client/client.ts";
 import { ATOMIC_BATCH_KEYS, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
+import { checkedTransaction } from "../checkers/unsent-commits.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
 import type { World } from "../world/world.ts";
+import { sleep } from "./application.ts";
 
 const FUND = "fund";
 const WALLETS = Array.from({ length: ATOMIC_KEYS_MAX - 1 }, (_, index) => `wallet ${index}`);
 const FEW_MAX = 3;
+/** Between `tx.commit()` and a further read, so that a fault can begin there. */
+const PAUSE_MS_MAX = 1_000;
 
 export class Payroll {
   readonly #world: World;
@@ -28,9 +32,12 @@ export class Payroll {
     this.#walletsUsed = Math.max(this.#walletsUsed, wallets.length);
     const commitsItself = chance(random, 0.2);
     try {
-      await kv.transaction(async (tx) => {
+      await checkedTransaction(kv, async (tx) => {
         for (const wallet of wallets) await payOne(tx, wallet);
-        if (commitsItself) await tx.commit();
+        if (!commitsItself) return;
+        await tx.commit();
+        await sleep(random() * PAUSE_MS_MAX);
+        await tx.get(FUND);
       });
       this.#confirmed += wallets.length;
       this.#world.trace(`payroll of ${wallets.length}: ok`);

@@ -276,6 +276,7 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
    * It is not atomic. It stops at the first record that is refused, or at a commit whose outcome is
    * unknown. Whatever the error's `outcome` says, the first `details.inserted` records of your
    * input are stored. Correct or drop the refused record, and resume after the stored ones.
+   * A retryable error only has the outcome `failed` if no record is stored.
    *
    * Some later records may be stored, too: `details.storedIds` names those that are, and
    * `details.unknownIds` those that may be. Delete them before you resume, or leave them out if

@@ -3,7 +3,7 @@
 //
 // Unlike a `Pacer`, it never exceeds its limit. After a stall, thousands of transactions would
 // otherwise begin together, conflict and overtake each other. In an outage, it refuses them.
-import { KvError } from "../../../errors.ts";
+import { ERRORS, KvError } from "../../../errors.ts";
 import { monotonicMs } from "../../../process/clock.ts";
 import { SetQueue } from "../../../set-queue.ts";
 import { type Deadline, waitFor } from "../../waits/deadline.ts";
@@ -82,9 +82,9 @@ export class Turns {
       );
     if (!this.#failure || monotonicMs() - Math.max(sinceMs, this.#failure.atMs) < patience.outageMs) return;
     this.#passOn();
-    const { code, outcome } = this.#failure.error;
+    const { code } = this.#failure.error;
     const text = `the calls before this one fail with ${code}: try again later; nothing was sent`;
-    throw new KvError(outcome === "failed" ? code : "OVERLOADED", text);
+    throw new KvError(ERRORS[code].outcome === "failed" ? code : "OVERLOADED", text);
   }
 
   #passOn(): void {

@@ -1,6 +1,6 @@
 // Visits the keys of a collection, a page at a time, so that upkeep needs bounded memory. Each step
 // is idempotent, and is repeated after a conflict or a failover.
-import { damageInScan, KvError } from "../../../errors.ts";
+import { damageInScan, KvError, withOutcome } from "../../../errors.ts";
 import { backoffMs } from "../../waits/deadline.ts";
 import type { Entry } from "../../values/entry.ts";
 import type { CommitOptions, ScanOptions } from "../../values/options.ts";
@@ -124,7 +124,7 @@ export async function patiently<Result>({ signal }: CommitOptions, step: () => P
     });
   } catch (error) {
     const seemsFailed = error instanceof KvError && error.outcome === "failed" && !isAboutRecord(error);
-    throw seemsFailed && doubt ? withDetails(doubt, error.details) : error;
+    throw seemsFailed && doubt ? withOutcome(withDetails(doubt, error.details), "unknown") : error;
   }
 }
 

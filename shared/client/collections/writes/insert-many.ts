@@ -3,7 +3,7 @@
 //
 // After an error, no further batch begins, but the running ones end. So the error can say exactly
 // which records are stored (I11).
-import { badRequest, KvError } from "../../../errors.ts";
+import { badRequest, KvError, withOutcome } from "../../../errors.ts";
 import { isObject } from "../../../json.ts";
 import { ATOMIC_BATCH_KEYS } from "../../../limits.ts";
 import { clearTimeout, nextIteration, setTimeout } from "../../../process/timers.ts";
@@ -198,7 +198,9 @@ class Load {
     const others = storedIds.length + unknownIds.length > 0 ? " (see details.storedIds and unknownIds for more)" : "";
     const state = `insertMany stopped, and has stored the first ${inserted} of its records${others}`;
     const text = `${state}: ${error.message.replace(/; nothing was (?:changed|sent)$/, "")}`;
-    return new KvError(error.code, text, { ...error.details, inserted, storedIds, unknownIds });
+    const report = new KvError(error.code, text, { ...error.details, inserted, storedIds, unknownIds });
+    // A caller may repeat whatever has failed and is retryable.
+    return inserted + storedIds.length > 0 ? withOutcome(report, "unknown") : report;
   }
 }
 

@@ -43,3 +43,11 @@ test("a write of an unprepared declaration is no outage for the writes behind it
   const results = await Promise.allSettled([refused, turns.run(patience, () => Promise.resolve())]);
   expect(results.map(({ status }) => status)).toEqual(["rejected", "fulfilled"]);
 });
+
+test("a write that is not sent has failed, also behind one whose read has timed out", async () => {
+  const turns = new Turns(1);
+  const patience = { deadlineAtMs: Infinity, outageMs: 0 };
+  const timeOut = (): Promise<void> => Promise.reject(new KvError("TIMEOUT", "no answer", { outcome: "failed" }));
+  const [, unsent] = await Promise.allSettled([turns.run(patience, timeOut), turns.run(patience, timeOut)]);
+  expect(unsent).toMatchObject({ reason: { code: "OVERLOADED", outcome: "failed" } });
+});

@@ -7,6 +7,7 @@ import { isRetryable, retryTransient } from "../../../../shared/client/requests/
 import { KvError } from "../../../../shared/errors.ts";
 import type { Fields } from "../../../../shared/json.ts";
 import { toArray } from "../../../support/to-array.ts";
+import { checkedTransaction } from "../../checkers/unsent-commits.ts";
 import { BAD_REQUEST, type Call, type Program, type Query, type Upsert } from "./programs.ts";
 import { type Records, type Release, shown } from "./releases.ts";
 
@@ -27,12 +28,16 @@ export async function runProgram(kv: KvClient, records: Records, program: Progra
       return shownDuplicate(error);
     });
   if (runs === "without tx" || runs === "queued") return await Promise.all(calls.map((call) => run(call, limits)));
-  return await kv.transaction(async (tx) => {
-    if (runs === "concurrently") return await Promise.all(calls.map((call) => run(call, { tx })));
-    const results: string[] = [];
-    for (const call of calls) results.push(await run(call, { tx }));
-    return results;
-  }, limits);
+  return await checkedTransaction(
+    kv,
+    async (tx) => {
+      if (runs === "concurrently") return await Promise.all(calls.map((call) => run(call, { tx })));
+      const results: string[] = [];
+      for (const call of calls) results.push(await run(call, { tx }));
+      return results;
+    },
+    limits,
+  );
 }
 
 async function execute(records: Records, release: Release, call: Call, options: RecordOptions): Promise<string> {

@@ -1,5 +1,5 @@
 // Runs an `insertMany`, and turns its report into single inserts for the judge. A record that the
-// report does not name must not be stored.
+// report does not name must not be stored, and none at all if the outcome invites a retry.
 import assert from "node:assert/strict";
 import { KvError } from "../../../../shared/errors.ts";
 import type { Fields } from "../../../../shared/json.ts";
@@ -30,6 +30,9 @@ export async function runLoad(records: Records, program: Program, limits: Limits
   if (!error) assert.deepEqual(ended, { inserted: given.length });
   const { inserted, storedIds = [], unknownIds = [] } = (error?.details ?? ended) as Report;
   assert.ok(inserted !== undefined, `insertMany does not report what it has stored: ${error?.message}`);
+  if (error?.outcome === "failed" && error.retryable) return { error, inserts: [] };
+  if (error?.outcome === "unknown")
+    assert.ok(inserted + storedIds.length + unknownIds.length > 0, `unknown without an effect: ${error.message}`);
   const refusal = isDuplicate(error) ? shownDuplicate(error) : undefined;
   const inserts = given.flatMap((record, at): Executed[] => {
     const single = { ...program, calls: [program.calls[at]!] };
