@@ -1,5 +1,6 @@
 // Deletes beyond one commit, and foreign keys.
 import { describe, expect, test } from "vitest";
+import { KvError } from "../../../shared/errors.ts";
 import { untracked } from "../../../shared/client/warnings/forgotten-tx.ts";
 import { ANY, kv, otherClient } from "../../shared/client/collections/users.ts";
 import { toArray } from "../../support/to-array.ts";
@@ -56,6 +57,20 @@ describe.skipIf(!HAS_PACKAGES)("deletes", () => {
     await remove();
     for (const model of ["organization", "member", "team", "teamMember"]) expect(await keysOf(model)).toEqual([]);
     expect(await app.count("user")).toBe(100);
+  });
+
+  test.for([
+    ["user", 1, "failed"],
+    ["user", 2, "unknown"],
+    ["user", 3, "unknown"],
+    ["session", 1, "failed"],
+    ["session", 2, "unknown"],
+  ] as const)("a large delete of each %s that is refused at commit %i ends %s", async ([model, atCommit, outcome]) => {
+    const app = await Application.start(kv);
+    await busyUser(app, 200);
+    using _ = beforeCommits((commit) => commit >= atCommit && Promise.reject(new KvError("NO_QUORUM", "planted")));
+    await expect(app.adapter.deleteMany({ model, where: [] })).rejects.toMatchObject({ outcome });
+    expect((await app.count("session")) < 200).toBe(outcome === "unknown");
   });
 
   test("a user with 50 sessions goes in one commit", async () => {
