@@ -1,9 +1,9 @@
 // Checks that a write in flight at a failover ends unknown only because of a concurrent write (C8):
 // one that ended less than a second before the call, or later.
 //
-// docs/guarantees.md has one exception. A write skips its ping if less than two round trips of its
-// timeout would remain after it, and then any write during the silence counts. The round trip is
-// that of the handshake or the previous such ping, also if the leader has stalled in it. The
+// docs/internals/protocol.md has one exception. A write skips its ping if less than two round trips
+// of its timeout would remain after it, and then any write during the silence counts. The round
+// trip is that of the handshake or the previous such ping, also if the leader has stalled in it. The
 // checker times those itself.
 import type { KvClient } from "../../../shared/client/client.ts";
 import type { Call } from "../../../shared/client/connection/calls.ts";

@@ -137,7 +137,7 @@ export const EVERYDAY_CALLS: Readonly<Record<string, (kv: KvClient, client: numb
         tx.put("latest", `${number}`);
         tx.put("other", `${number}`);
       });
-    // docs/guarantees.md excepts the first such write, when the leader has not cached the keys.
+    // docs/internals/protocol.md excepts the first such write, whose keys are not cached yet.
     if (client === 0) await call(0).then(() => sleep(1_000));
     return { call };
   },
@@ -145,7 +145,7 @@ export const EVERYDAY_CALLS: Readonly<Record<string, (kv: KvClient, client: numb
     const stream = kv.stream("log");
     const add = async (): Promise<number> => (await stream.add({})).id;
     if (client === 0) {
-      // docs/guarantees.md excepts the first second of a stream.
+      // docs/internals/protocol.md excepts the first second of a stream.
       await add();
       await sleep(1_000);
     }
