@@ -19,6 +19,11 @@ export class ReadSet {
     return this.#reads;
   }
 
+  /** How many keys the commit must check. It may drop the guesses. */
+  get requiredCount(): number {
+    return this.#reads.size - (this.#guessed?.size ?? 0);
+  }
+
   /** @param fetch Only called for a key that is new. */
   read(key: string, fetch: () => Read): Read {
     const read = this.#reads.get(key) ?? fetch();

@@ -6,7 +6,7 @@
 // set has been validated.
 import { allSettled } from "../../all-settled.ts";
 import { type ErrorCode, KvError, MAY_HAVE_HAPPENED, withOutcome } from "../../errors.ts";
-import { SCAN_LIMIT_DEFAULT } from "../../limits.ts";
+import { ATOMIC_CHECKED_KEYS_MAX, SCAN_LIMIT_DEFAULT } from "../../limits.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { clearTimeout, setTimeout, within } from "../../process/timers.ts";
 import { givenOf, type KeyChange } from "../../protocol/atomic.ts";
@@ -169,7 +169,26 @@ export class Transaction {
     if (state.name === "sealed" && state.by === "tx.commit") return await this.#getAfter(state.commit, key);
     const change = this.#written.get(key);
     if (change) return bufferedEntry(change, Atomic.clientOf(this.#atomic));
-    return await this.#reads.read(key, () => this.#fetch(key, this.#limits));
+    return await this.#read(key, () => this.#fetch(key, this.#limits));
+  }
+
+  #read(key: string, fetch: () => Promise<Entry | null>): Promise<Entry | null> {
+    if (!this.#reads.byKey.has(key)) this.#checkReadLimit();
+    return this.#reads.read(key, fetch);
+  }
+
+  /**
+   * Keeps a run from filling the heap. It only refuses one that is already beyond the limit, so the
+   * commit fails, too, if the function catches the error.
+   * @throws KvError with the code that the commit would have
+   */
+  #checkReadLimit(): void {
+    if (this.#state.name !== "running") return;
+    const keys = this.#reads.requiredCount;
+    this.#ranges?.checkFitsBeside(keys);
+    if (keys <= ATOMIC_CHECKED_KEYS_MAX) return;
+    const limit = `a transaction can check at most ${ATOMIC_CHECKED_KEYS_MAX} keys, and this one reads more`;
+    throw new KvError("BAD_REQUEST", `${limit}; nothing was changed: work through them in several transactions`);
   }
 
   async #getAfter(commit: Promise<unknown>, key: string): Promise<Entry | null> {
@@ -217,7 +236,7 @@ export class Transaction {
   /** A `get` that needs no request. */
   #entryIn({ stored }: OwnPage, key: string): Promise<Entry | null> {
     const entry = stored.get(key);
-    return entry && !this.#written.has(key) ? this.#reads.read(key, () => Promise.resolve(entry)) : this.get(key);
+    return entry && !this.#written.has(key) ? this.#read(key, () => Promise.resolve(entry)) : this.get(key);
   }
 
   /**
@@ -234,6 +253,7 @@ export class Transaction {
   #page(options: ScanPageOptions, name?: string): Promise<OwnPage> {
     Transaction.checkIsOpen(this);
     this.#ranges ??= new RangeReads(Transaction.unchecked(this).scanPage, this.#written);
+    this.#checkReadLimit();
     return this.#ranges.page(options, name);
   }
 
