@@ -76,11 +76,13 @@ export function* migrate(
     epoch.inLongPrecopy.clear();
     while (left.length > 0) {
       if (observer.cancelled()) throw new Abort("cancelled");
+      // M11: the clients of slots without a quorum wait for this very move.
+      const isPaced = left.some(({ slot }) => epoch.reachesQuorum(epoch.slot(slot)));
       const part = migrationPart(
         migration,
-        left.slice(0, epoch.throttle.clientsActive ? SLOTS_HELD_UNDER_LOAD : left.length),
+        left.slice(0, isPaced && epoch.throttle.clientsActive ? SLOTS_HELD_UNDER_LOAD : left.length),
       );
-      const changed = yield* epoch.throttle.run(() => cutOver(part, intact));
+      const changed = yield* isPaced ? epoch.throttle.run(() => cutOver(part, intact)) : cutOver(part, intact);
       if (!changed) return { type: "ended" };
       left = left.slice(part.changes.length);
       installed.push(changed.installed);

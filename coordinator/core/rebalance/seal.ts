@@ -44,10 +44,12 @@ export function* operationsEnd({ timers }: Epoch, slots: readonly Slot[]): Corou
  */
 export function* quiesce({ epoch, changes }: Migration): Coroutine<void> {
   const slots = changes.map(({ slot }) => epoch.slot(slot));
-  yield* operationsEnd(epoch, slots);
+  // M11: without a quorum, nothing can end or settle.
+  const served = slots.filter((slot) => epoch.reachesQuorum(slot));
+  yield* operationsEnd(epoch, served);
   epoch.ticks.interrupt(new Set(changes.map(({ slot }) => slot)));
   const deadline = epoch.timers.now + SETTLE_MS_MAX;
-  const access = slots.flatMap((slot) =>
+  const access = served.flatMap((slot) =>
     slot.inDoubt.all().map(({ key }) => new ReplicaIo(epoch, slot, key, deadline)),
   );
   yield* wait(

@@ -1,6 +1,7 @@
 // Replaces dead nodes automatically. An example with the default times, after B is declared down:
 //
 //   - After 6 seconds B is `away`: slots that cannot be written without B drop it as a member.
+//     That happens at once if B has ended, holds little data, and a client needs it (M11).
 //   - After 10 minutes (`--replace-after`) B is `replaced`: other nodes get copies of its slots. If
 //     a topology operation waits for B, that happens after 6 seconds.
 //   - When B is back, it gets its slots back.
@@ -8,12 +9,20 @@
 // Each of these is a topology operation, so `ops` shows it, and the next leader continues it. The
 // times count only while this process runs: if it was suspended, the nodes were probably not down.
 
-import { type ClusterState, isAbsent, type Member } from "../../../shared/model/cluster-state.ts";
+import {
+  type ClusterState,
+  isAbsent,
+  type Member,
+  type TopologyOperation,
+} from "../../../shared/model/cluster-state.ts";
 import { type Coroutine, run, sleep, wait } from "../coroutine.ts";
+import { DEADLINE_MS_DEFAULT, MOVE_BYTES_MAX, MOVE_KEYS_MAX } from "../../../shared/limits.ts";
 import type { ReplaceChange } from "../../../shared/protocol/topology-changes.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { movesForChange, preview } from "../rebalance/change.ts";
+import { askNodes, slotSizes } from "../rebalance/slot-sizes.ts";
 import type { Topology } from "../rebalance/topology.ts";
+import type { Peer } from "../replicas/peers.ts";
 import type { Epoch } from "../epoch.ts";
 import { inSlices } from "../work.ts";
 
@@ -24,6 +33,8 @@ const CHECK_MS = 500;
 const CHECK_GAP_MS_MAX = 1_000;
 /** How long a node has to answer before it gets its slots back. */
 const RETURNED_AFTER_MS = 1_000;
+/** A running node whose connections have broken is connected again within this time. */
+const RECONNECTED_MS = 200;
 
 export interface ReplacementTimes {
   /**
@@ -42,11 +53,14 @@ export class NodeReplacement {
   readonly #times = new Map<NodeId, NodeTimes>();
   /** Nodes with a request that is being considered, or that the voters have not accepted yet. */
   readonly #requested = new Set<NodeId>();
+  /** The handshake after which an early drop was last considered. */
+  readonly #neededAfter = new WeakMap<Peer, number>();
 
   constructor(epoch: Epoch, topology: Topology, after: ReplacementTimes) {
     this.#epoch = epoch;
     this.#topology = topology;
     this.#after = after;
+    epoch.fallback.onNeeded = (id) => this.#needed(epoch.peers.get(id));
   }
 
   /** Runs until the leadership ends. */
@@ -78,19 +92,34 @@ export class NodeReplacement {
     const { id, state: now } = member;
     const { awayAfterMs, replaceAfterMs } = this.#after;
     if (this.#requested.has(id)) return;
-    const running = state.operations.find(({ change }) => change.op === "replace" && change.node === id);
-    if (running) {
+    const leaving = queued(state, id, "away", "replaced");
+    if (leaving) {
       // The node came back before it was fully replaced. What has moved returns to it afterwards.
-      if (upMs >= RETURNED_AFTER_MS && (running.change as ReplaceChange).as !== "up") this.#topology.cancel(running.id);
+      if (upMs >= RETURNED_AFTER_MS) this.#topology.cancel(leaving.id);
       return;
     }
-    if (isAbsent(member) && upMs >= RETURNED_AFTER_MS) return this.#request({ op: "replace", node: id, as: "up" });
+    // A node that is getting its slots back may die again, and is then treated like any other.
+    if (isAbsent(member) && upMs >= RETURNED_AFTER_MS && !queued(state, id, "up"))
+      return this.#request({ op: "replace", node: id, as: "up" });
     const replaced = { op: "replace", node: id, as: "replaced" } as const;
     // Also if it has no slots: others are not to be given to it.
     if (downMs >= awayAfterMs && now !== "replaced" && this.#topology.waitsFor(id)) return this.#request(replaced);
     if (replaceAfterMs > 0 && downMs >= replaceAfterMs && (now === "up" || now === "away"))
       return this.#requestMove(replaced, state);
     if (downMs >= awayAfterMs && now === "up") this.#requestMove({ op: "replace", node: id, as: "away" }, state);
+  }
+
+  /** M11: a client's request needs this node. Decides once for each end of its process. */
+  #needed(peer: Peer | undefined): void {
+    if (!peer?.hasEnded || this.#neededAfter.get(peer) === peer.handshakes) return;
+    this.#neededAfter.set(peer, peer.handshakes);
+    peer.awaitedUntil = this.#epoch.timers.now + DEADLINE_MS_DEFAULT;
+    run(isCheapToDrop(this.#epoch, peer)).whenDone((isCheap) => {
+      const { id, member, hasEnded } = peer;
+      if (!isCheap || !hasEnded || !this.#epoch.active()) peer.awaitedUntil = -Infinity;
+      else if (member.state === "up" && !this.#requested.has(id) && !queued(this.#epoch.state, id, "away", "replaced"))
+        this.#request({ op: "replace", node: id, as: "away" });
+    });
   }
 
   /**
@@ -114,6 +143,25 @@ export class NodeReplacement {
     this.#requested.add(change.node);
     run(this.#topology.request(change, () => undefined)).whenDone(() => this.#requested.delete(change.node));
   }
+}
+
+/** The operation that gives the node one of these states. */
+function queued(state: ClusterState, node: NodeId, ...states: ReplaceChange["as"][]): TopologyOperation | undefined {
+  return state.operations.find(
+    ({ change }) => change.op === "replace" && change.node === node && states.includes(change.as),
+  );
+}
+
+/** Waiting for a node only saves its refill. That does not pay if one batch holds all of its data. */
+function* isCheapToDrop(epoch: Epoch, { id, link }: Peer): Coroutine<boolean> {
+  const { timers } = epoch;
+  const reconnected = sleep(timers, Math.max(0, link.downSince + RECONNECTED_MS - timers.now));
+  const { sizeOf, unknownSlots } = slotSizes(epoch, yield* askNodes(epoch, true));
+  yield* wait(reconnected);
+  const sizes = epoch.slots.filter(({ members }) => members.includes(id)).map(({ slot }) => sizeOf(slot));
+  const keys = sizes.reduce((sum, size) => sum + size.keys, 0);
+  const bytes = sizes.reduce((sum, size) => sum + size.bytes, 0);
+  return unknownSlots === 0 && keys <= MOVE_KEYS_MAX && bytes <= MOVE_BYTES_MAX;
 }
 
 /** For how long a node has been down, or up, without a break. */

@@ -2,7 +2,6 @@
 // their keys. A read of the key resends the write until a quorum has it. Watchers then receive it,
 // and their cursor can advance (W1, W2).
 import { all, type Coroutine, sleep, wait } from "../coroutine.ts";
-import type { Slot } from "../sequencer/slot.ts";
 import { ownRead } from "../sequencer/operation.ts";
 import { repairRead } from "../sequencer/repair-read.ts";
 import type { Epoch } from "../epoch.ts";
@@ -16,9 +15,7 @@ export function* settleDoubts(epoch: Epoch): Coroutine<void> {
   while (active()) {
     yield* wait(sleep(timers, timers.untilBeat(PAUSE_MS)));
     if (!active() || epoch.doubts.count === 0) continue;
-    const canSettle = ({ held, members, quorum }: Slot): boolean =>
-      !held && epoch.replicas.reachable(members) >= quorum;
-    const open = slots.filter((slot) => !slot.inDoubt.isEmpty && canSettle(slot));
+    const open = slots.filter((slot) => !slot.inDoubt.isEmpty && !slot.held && epoch.reachesQuorum(slot));
     const keys = open.flatMap((slot) => slot.inDoubt.all()).slice(0, KEYS_AT_ONCE);
     yield* wait(all(keys.map((write) => repairRead(epoch, ownRead(write, timers.now)))));
   }

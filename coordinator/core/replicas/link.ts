@@ -66,6 +66,8 @@ export class Link {
   downSince: number;
   /** When the node last sent anything. */
   lastSeenAt: number | undefined;
+  /** When we last closed its connections, because it was silent. */
+  redialledAt = -Infinity;
   readonly #host: LinkHost;
   readonly #up: Record<Channel, boolean> = { data: false, bulk: false, control: false };
   #target: Addressed | undefined;

@@ -113,6 +113,7 @@ export class Links {
         if (isLate) link.resetSilence(timers.now);
         else if (link.isSilent(timers.now, this.timeouts)) {
           link.resetSilence(timers.now);
+          link.redialledAt = timers.now;
           this.#emit({ type: "redial", address });
         }
       }

@@ -2,6 +2,7 @@
 // own client.
 
 import type { Change, KvClient } from "../../../shared/client/client.ts";
+import { CLIENT_INTERNALS } from "../../../shared/client/requests/client-internals.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { WatchedChange } from "../../../shared/protocol/client-messages.ts";
 import type { ShellContext } from "../command.ts";
@@ -11,21 +12,26 @@ import type { ShellOptions } from "./options.ts";
 import { flushed } from "./output.ts";
 import type { ShellStreams } from "./streams.ts";
 
-/**
- * @param isCancelled True after Ctrl-C, or when the output pipe is closed.
- * @param signal Ends the retries of a write.
- */
+interface RunningCommand {
+  /** True after Ctrl-C, or when the output pipe is closed. */
+  readonly isCancelled: () => boolean;
+  /** Ends the retries of a write. */
+  readonly signal: AbortSignal;
+  readonly onNodeAwaited: (node: string) => void;
+}
+
 export function clientAccess(
   { client, output, loadSchema = refuseSchema }: ShellOptions,
   connection: CoordinatorConnection,
   terminal: Pick<ShellStreams, "onInterrupt">,
-  isCancelled: () => boolean,
-  signal: AbortSignal,
+  { isCancelled, signal, onNodeAwaited }: RunningCommand,
 ): Pick<ShellContext, "streams" | "watch" | "records"> {
   const withClient = async <Result>(work: (kv: KvClient) => Promise<Result>): Promise<Result> => {
     if (!client) throw new KvError("BAD_REQUEST", "this shell has no streams, watches or records");
     await using kv = await client((await connection.open()).address);
     if (isCancelled()) throw new InterruptedError();
+    const finder = CLIENT_INTERNALS.get(kv)?.finder;
+    if (finder) finder.onNodeAwaited = onNodeAwaited;
     return await work(kv);
   };
   /** Ends with the source, or when the user stops it. */

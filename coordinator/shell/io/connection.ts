@@ -12,7 +12,7 @@ import type { Session } from "../../../shared/client/connection/session.ts";
 import { OperationIds } from "../../../shared/client/requests/retries/operation-ids.ts";
 import { RetryLoop } from "../../../shared/client/requests/retries/retry-loop.ts";
 import { waitFor } from "../../../shared/client/waits/deadline.ts";
-import { mayChange, RetryBudget } from "../../../shared/client/requests/retries/retry.ts";
+import { awaitedNode, mayChange, RetryBudget } from "../../../shared/client/requests/retries/retry.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { hiddenPrefix } from "../../../shared/model/applications.ts";
 import { isEmbeddedAddress } from "../../../shared/model/embedded-address.ts";
@@ -38,6 +38,8 @@ interface CallOptions<Answer> {
 
 /** A failover takes a second or two, and up to ten on a busy machine. */
 export const FAILOVER_MS = 10_000;
+/** The leader drops a frozen node after ten seconds, and then moves its slots (M11). */
+const FALLBACK_MS = 30_000;
 /** A change of the cluster state first answers when it is stored, which a failover delays. */
 const BEGIN_MS = 15_000;
 /** A leader that ignores the ping before a write is replaced by then, which ends its session. */
@@ -75,6 +77,11 @@ export class CoordinatorConnection {
     return { kind: this.#target === undefined ? "leader" : "coordinator", name: address, address };
   }
 
+  /** Replaces the listener for requests that wait for a node. */
+  whenNodeAwaited(listener: (node: string) => void): void {
+    this.#finder.onNodeAwaited = listener;
+  }
+
   /** Sends a request to the leader. @throws KvError */
   async call<Op extends CoordinatorMessage["op"]>(
     message: CoordinatorMessage & { readonly op: Op },
@@ -92,8 +99,9 @@ export class CoordinatorConnection {
       await waitFor({ deadlineAtMs: monotonicMs() + PING_MS_MAX, signal }, (done) => session.latest.onRefresh(done));
     const [after, startedAtMs] = [session.latest.version, wallClockMs()];
     const recover = async (error: KvError): Promise<AnswerTo<Op>> => {
-      if (!changesCluster(request) && (await this.#isFailover(error, session))) {
-        const deadlineAtMs = monotonicMs() + (limitsOf(request).timeoutMs ?? FAILOVER_MS);
+      const awaitsNode = awaitedNode(error) !== undefined;
+      if (awaitsNode || (!changesCluster(request) && (await this.#isFailover(error, session)))) {
+        const deadlineAtMs = monotonicMs() + (limitsOf(request).timeoutMs ?? (awaitsNode ? FALLBACK_MS : FAILOVER_MS));
         const operation = { message: request, place: null, startedAtMs, deadlineAtMs, signal };
         const loop = new RetryLoop(operation, { finder: this.#finder, budget: this.#budget });
         // The first retry may use the same silent connection, which must not cost two attempts.

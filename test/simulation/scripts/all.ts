@@ -10,6 +10,7 @@ import { COUNT_SCRIPTS } from "./counts.ts";
 import { DIRECT_READ_SCRIPTS } from "./direct-reads.ts";
 import { EXPIRY_SCRIPTS } from "./expiry.ts";
 import { FAILOVER_SCRIPTS } from "./failovers.ts";
+import { FALLBACK_SCRIPTS } from "./fallback.ts";
 import { FULL_DISK_SCRIPTS } from "./full-disks.ts";
 import { HANDOVER_SCRIPTS } from "./handover.ts";
 import { HEALING_SCRIPTS } from "./healing.ts";
@@ -53,6 +54,7 @@ export const SCRIPTS: Scripts = {
   ...ALONE_SCRIPTS,
   ...MOVE_SCRIPTS,
   ...STALE_COPY_SCRIPTS,
+  ...FALLBACK_SCRIPTS,
   ...ROLLBACK_SCRIPTS,
   ...REJOIN_SCRIPTS,
   ...PURGE_SCRIPTS,

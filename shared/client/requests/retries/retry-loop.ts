@@ -12,6 +12,7 @@ import { fitted } from "../../connection/line-fit.ts";
 import { backoffMs, type Deadline, pause, remainingMs, waitFor, type WaitResult } from "../../waits/deadline.ts";
 import {
   AttemptHistory,
+  awaitedNode,
   type Doubt,
   endOf,
   isAboutKey,
@@ -169,6 +170,8 @@ export class RetryLoop {
     // Requests that were in flight when a leader died add no load, so they cost no budget.
     if (decision.kind === "retry" && error.outcome === "failed" && !budget.spend())
       throw this.#attempts.finalError(error);
+    const node = awaitedNode(error);
+    if (node !== undefined) finder.onNodeAwaited?.(node);
     this.#check(await pause(this.#operation, delayMs), error);
   }
 

@@ -34,6 +34,11 @@ export function isAboutKey({ code }: KvError): boolean {
   return code === "CONDITION_FAILED" || code === "NOT_FOUND" || code === "OUT_OF_BOUNDS";
 }
 
+/** The missing one of two replicas. The leader is about to continue without it (M11). */
+export function awaitedNode({ details: { waitsFor } }: KvError): string | undefined {
+  return typeof waitsFor === "string" ? waitsFor : undefined;
+}
+
 /** Whether it can change a key. A transaction can have nothing but checks. */
 export function mayChange(message: {
   readonly op: string;
@@ -42,7 +47,7 @@ export function mayChange(message: {
   return changesKeys(message.op) && message.changes?.length !== 0;
 }
 
-/** Attempts per operation. A redirect to another leader does not count. */
+/** Attempts per operation. A redirect to another leader, or the wait for a node, does not count. */
 const ATTEMPTS_MAX = 3;
 
 export type OperationMessage = WithoutId<DataRequest | ScanRequest>;
@@ -68,6 +73,7 @@ export class AttemptHistory<Message extends OperationMessage | AtomicMessage = O
   readonly #writes: boolean;
   #attempts = 0;
   #moves = 0;
+  #waits = 0;
   readonly #doubt: Doubt;
 
   constructor(message: Message, doubt: Doubt = {}) {
@@ -108,6 +114,7 @@ export class AttemptHistory<Message extends OperationMessage | AtomicMessage = O
     if (reaction === undefined || error.details["aborted"] === true) return this.#fail(error);
     if (this.#writes && this.#doubt.first?.epoch === 0) return this.#fail(error);
     if (reaction === "find leader" || awaitsStandby) return { kind: "find leader", times: ++this.#moves };
+    if (awaitedNode(error) !== undefined) return { kind: reaction, times: ++this.#waits };
     return ++this.#attempts < ATTEMPTS_MAX ? { kind: reaction, times: this.#attempts } : this.#fail(error);
   }
 
