@@ -9,7 +9,7 @@ import { all, type Coroutine, type Future, wait } from "../coroutine.ts";
 import { type Digest, digestEqual } from "../../../shared/model/hash.ts";
 import type { DigestResult, OpResult } from "../../../shared/protocol/node-messages.ts";
 import type { NodeId, Stamp, Version } from "../../../shared/model/record.ts";
-import type { Throttle } from "../sequencer/throttle.ts";
+import type { Pacer } from "./pace.ts";
 import type { Epoch } from "../epoch.ts";
 import { hasParts, type Holder, readParts } from "../replicas/range-digests.ts";
 import { Abort, checkActive, describeRefusal, type Migration } from "./steps.ts";
@@ -52,14 +52,11 @@ export function keyCountOf(held: Iterable<SlotDigest>): number {
  * Asks for all slots, group by group, and for the parts of large ones. A node that does not answer
  * is not asked again.
  * @param holders The nodes to ask for each slot.
- * @param throttle Undefined if a client is waiting for the result: then there are no pauses.
+ * @param pacer Undefined if a client is waiting for the result: then there are no pauses.
  */
 export function* refreshDigests(
   epoch: Epoch,
-  {
-    holders,
-    throttle,
-  }: { readonly holders: ReadonlyMap<number, readonly Holder[]>; readonly throttle: Throttle | undefined },
+  { holders, pacer }: { readonly holders: ReadonlyMap<number, readonly Holder[]>; readonly pacer: Pacer | undefined },
 ): Coroutine<void> {
   const slots = [...holders.keys()];
   const silent = new Set<NodeId>();
@@ -70,15 +67,12 @@ export function* refreshDigests(
     start += group.length;
     const asked = [...byHolder(group, holders)].filter(([node]) => !silent.has(node));
     const ask = (): Coroutine<number[]> => askGroup(epoch, asked, { silent, large });
-    const keys = yield* throttle ? throttle.run(ask) : ask();
-    size = nextGroupSize(
-      group.length,
-      Math.max(0, ...keys) / GROUP_KEYS[throttle?.clientsActive === true ? "active" : "idle"],
-    );
+    const keys = yield* pacer ? pacer.run(ask) : ask();
+    size = nextGroupSize(group.length, Math.max(0, ...keys) / GROUP_KEYS[pacer?.yields === true ? "active" : "idle"]);
   }
   for (const slot of large) {
     const answering = (holders.get(slot) ?? []).filter(({ node }) => !silent.has(node));
-    yield* readParts(epoch, { slot, holders: answering }, throttle);
+    yield* readParts(epoch, { slot, holders: answering }, pacer);
   }
 }
 

@@ -13,11 +13,12 @@
 // old members keep the slot. `cutOver` and `undo` release the held slots.
 
 import { assertState, type ClusterState, encodeState, sealQuorum } from "../../../shared/model/cluster-state.ts";
-import { all, type Coroutine, type Future, run, wait } from "../coroutine.ts";
+import { all, type Coroutine, type Future, type Mutex, run, wait } from "../coroutine.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { Epoch } from "../epoch.ts";
 import { checkKeptMembers, type CopyObserver, precopy, refreshChangedDigests } from "./precopy.ts";
 import { PendingDigests } from "./digests.ts";
+import { UNPACED } from "./pace.ts";
 import { reconcile } from "./reconcile.ts";
 import { RewriteBudget } from "./rewrite-budget.ts";
 import { checkHoldTime, holdSlots, quiesce, seal } from "./seal.ts";
@@ -25,11 +26,14 @@ import { checkLastCopies } from "./stale-copies.ts";
 import {
   Abort,
   byNode,
+  checkActive,
   checkTaken,
+  isUrgent,
   type Migration,
   migrationPart,
   type Move,
   newMigration,
+  nodesOf,
   sendStep,
   type SlotChange,
   STEP_TIMEOUT_MS,
@@ -59,39 +63,44 @@ function isHeld({ epoch, changes }: Migration): boolean {
   return changes.some(({ slot }) => epoch.slot(slot).state !== "open");
 }
 
-/** @param givenUp Dead nodes that the operator removes by force. Their copies are lost. */
+export interface MigrationRequest {
+  readonly moves: readonly Move[];
+  /** Dead nodes that the operator removes by force. Their copies are lost. */
+  readonly givenUp: ReadonlySet<NodeId>;
+  /** Concurrent migrations take turns in steps 2 to 5, or each would hold its slots longer. */
+  readonly cutovers: Mutex;
+}
+
 export function* migrate(
   epoch: Epoch,
-  { moves, givenUp }: { readonly moves: readonly Move[]; readonly givenUp: ReadonlySet<NodeId> },
+  { moves, givenUp, cutovers }: MigrationRequest,
   observer: MigrationObserver,
 ): Coroutine<MigrationResult> {
   const migration = newMigration(epoch, moves, givenUp);
   if (isHeld(migration)) return HELD;
   let left = migration.changes;
   const installed: Future<void>[] = [];
+  /** Returns false if the leadership ended first. */
+  function* cutOverNext(intact: ReadonlySet<number>): Coroutine<boolean> {
+    if (observer.cancelled()) throw new Abort("cancelled");
+    checkActive(epoch);
+    const pacer = isUrgent(epoch, left) ? UNPACED : epoch.pace.atLeader(nodesOf(left));
+    const part = migrationPart(migration, left.slice(0, pacer.yields ? SLOTS_HELD_UNDER_LOAD : left.length));
+    const changed = yield* pacer.run(() => cutOver(part, intact));
+    if (!changed) return false;
+    left = left.slice(part.changes.length);
+    installed.push(changed.installed);
+    observer.moved(part.changes.length, changed.holdMs);
+    return true;
+  }
   try {
     checkKeptMembers(migration);
     const intact = yield* checkLastCopies(migration, observer.cancelled); // M6
     yield* precopy(migration, observer);
-    epoch.inLongPrecopy.clear();
-    while (left.length > 0) {
-      if (observer.cancelled()) throw new Abort("cancelled");
-      // M11: the clients of slots without a quorum wait for this very move.
-      const isPaced = left.some(({ slot }) => epoch.reachesQuorum(epoch.slot(slot)));
-      const part = migrationPart(
-        migration,
-        left.slice(0, isPaced && epoch.throttle.clientsActive ? SLOTS_HELD_UNDER_LOAD : left.length),
-      );
-      const changed = yield* isPaced ? epoch.throttle.run(() => cutOver(part, intact)) : cutOver(part, intact);
-      if (!changed) return { type: "ended" };
-      left = left.slice(part.changes.length);
-      installed.push(changed.installed);
-      observer.moved(part.changes.length, changed.holdMs);
-    }
+    while (left.length > 0) if (!(yield* cutovers.run(() => cutOverNext(intact)))) return { type: "ended" };
   } catch (error) {
     if (!(error instanceof Abort)) throw error;
     if (!epoch.active()) return { type: "ended" };
-    epoch.inLongPrecopy.clear();
     undo(migrationPart(migration, left));
     return { type: "aborted", reason: error.message };
   }

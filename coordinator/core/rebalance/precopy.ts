@@ -11,9 +11,22 @@ import { all, type Coroutine, run, sleep, wait } from "../coroutine.ts";
 import { PAGE_KEYS_MAX, PAGE_KEYS_UNDER_LOAD } from "../../../shared/limits.ts";
 import type { Cursor, OpResult, PullResult } from "../../../shared/protocol/node-messages.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
+import type { Epoch } from "../epoch.ts";
+import type { Peer } from "../replicas/peers.ts";
 import { hasParts, type Holder } from "../replicas/range-digests.ts";
 import { refreshDigests } from "./digests.ts";
-import { Abort, byNode, checkTaken, describeRefusal, type Migration, sendStep, type SlotChange } from "./steps.ts";
+import { UNPACED } from "./pace.ts";
+import {
+  Abort,
+  byNode,
+  checkTaken,
+  describeRefusal,
+  isUrgent,
+  type Migration,
+  nodesOf,
+  sendStep,
+  type SlotChange,
+} from "./steps.ts";
 
 const PULL_TIMEOUT_MS = 5_000;
 /** How often a page of a large copy is asked for again, and after which time. */
@@ -50,12 +63,11 @@ export function* precopy(migration: Migration, observer: CopyObserver): Coroutin
   const joining = byNode(growing, ({ added }) => added);
   yield* checkTaken(migration, joining, sendStep(migration, "incoming", joining));
   for (const { slot, added } of growing) epoch.slot(slot).copyTo(added, stamp);
-  const pulls = planPulls(migration, growing);
-  const helpers = pulls.slice(1).map(() => run(runPulls(migration, pulls, { ...observer, helping: true })));
-  const failures = [yield* runPulls(migration, pulls, { ...observer, helping: false }), ...(yield* wait(all(helpers)))];
-  const failure = failures.find((text) => text !== undefined);
+  const failure = yield* runPulls(migration, planPulls(migration, growing), observer);
+  const pacer = isUrgent(epoch, changes) ? UNPACED : epoch.pace.on(nodesOf(growing));
+  if (failure === undefined) yield* refreshDigests(epoch, { holders: holdersOf(migration), pacer });
+  for (const { slot } of growing) epoch.inLongPrecopy.delete(slot);
   if (failure !== undefined) throw new Abort(failure);
-  yield* refreshDigests(epoch, { holders: holdersOf(migration), throttle: epoch.throttle });
 }
 
 /**
@@ -64,8 +76,7 @@ export function* precopy(migration: Migration, observer: CopyObserver): Coroutin
  */
 export function* refreshChangedDigests(migration: Migration): Coroutine<void> {
   const { epoch } = migration;
-  if (epoch.throttle.clientsActive)
-    yield* refreshDigests(epoch, { holders: holdersOf(migration), throttle: undefined });
+  if (epoch.throttle.clientsActive) yield* refreshDigests(epoch, { holders: holdersOf(migration), pacer: undefined });
 }
 
 function slotsWithNewMembers(changes: readonly SlotChange[]): readonly SlotChange[] {
@@ -88,15 +99,24 @@ interface Pull {
   readonly slots: number[];
 }
 
+/** The members that are best suited to send a slot: intact, answering, and not slow. */
+export function sourcesOf({ peers, timers: { now } }: Epoch, slot: number, members: readonly NodeId[]): NodeId[] {
+  const holding = members
+    .map((id) => peers.get(id))
+    .filter((peer): peer is Peer => peer?.up === true && peer.confirmed[slot] === 1);
+  const intact = holding.filter((peer) => !peer.isDamaged(slot));
+  // The connection to a frozen process stays open, so that is only seen from its silence.
+  const fast = intact.filter((peer) => !peer.isSlowerThan(intact, 1, now));
+  return (fast.length > 0 ? fast : holding).map(({ id }) => id);
+}
+
 /** Which new member fetches which slots from which old member. */
 function planPulls({ epoch }: Migration, growing: readonly SlotChange[]): Pull[] {
   const pulls = new Map<string, Pull>();
-  for (const { slot, old, added } of growing) {
+  for (const { slot, old, added, source: planned } of growing) {
     if (old.length === 0) continue; // all copies are given up
-    const holding = old.filter((id) => epoch.peers.get(id)?.up && epoch.peers.get(id)?.confirmed[slot] === 1);
-    // The connection to a frozen process stays open. So prefer a member that has answered recently.
-    const intact = epoch.peers.intactIn(slot, holding);
-    const source = intact.find((id) => !epoch.peers.get(id)?.suspect(epoch.timers.now)) ?? intact[0] ?? holding[0];
+    const sources = sourcesOf(epoch, slot, old);
+    const source = sources.find((id) => id === planned) ?? sources[0];
     if (source === undefined) throw new Abort(`no member of slot ${slot} answers`);
     for (const target of added) {
       const name = `${target} ${source}`;
@@ -108,22 +128,18 @@ function planPulls({ epoch }: Migration, growing: readonly SlotChange[]): Pull[]
   return [...pulls.values()];
 }
 
-/**
- * Runs one pull after the other. Returns why one failed. Helpers run pulls in parallel and stop
- * when clients become active.
- */
+/** Returns why the first of them has failed, which stops the others. */
 function* runPulls(
   migration: Migration,
-  pulls: Pull[],
-  observer: CopyObserver & { readonly helping: boolean },
+  pulls: readonly Pull[],
+  { cancelled, copied }: CopyObserver,
 ): Coroutine<string | undefined> {
-  while (!observer.helping || !migration.epoch.throttle.clientsActive) {
-    const pull = pulls.shift();
-    if (!pull) return undefined;
-    const failure = yield* pullSlots(migration, pull, observer);
-    if (failure !== undefined) return failure;
-  }
-  return undefined;
+  let failure: string | undefined;
+  const observer = { cancelled: () => failure !== undefined || cancelled(), copied };
+  const running = pulls.map((pull) => run(pullSlots(migration, pull, observer)));
+  for (const pull of running) pull.whenDone((text) => (failure ??= text));
+  yield* wait(all(running));
+  return failure;
 }
 
 /** Fetches all pages. Returns why it stopped early. */
@@ -155,28 +171,30 @@ function* pullSlots(migration: Migration, pull: Pull, observer: CopyObserver): C
 
 /** Returns why it failed, or the page. */
 function* pullPage(
-  { epoch, stamp }: Migration,
+  { epoch, stamp, changes }: Migration,
   { target, source, slots }: Pull,
   after: Cursor | undefined,
 ): Coroutine<string | PullResult> {
-  const { throttle } = epoch;
+  const pacer = isUrgent(epoch, changes) ? UNPACED : epoch.pace.between(source, target);
   const from = epoch.peers.get(source);
   const to = epoch.peers.get(target);
   if (!from?.up || !to?.up) return `node ${from?.up ? target : source} does not answer`;
   const { id, incarnation, address } = from.member;
   const ask = (): Coroutine<OpResult> => {
+    // The digest of a whole large slot would block the node's clients, so it grows page by page.
+    if (after) to.ask({ op: "digest", slots: [after.slot], stamps: [stamp] }, PULL_TIMEOUT_MS);
     const op = {
       op: "pull",
       slots,
       stamp,
       source: { id, incarnation, address },
       sourceStamps: slots.map((slot) => epoch.slots[slot]?.stamp ?? stamp),
-      limit: throttle.clientsActive ? PAGE_KEYS_UNDER_LOAD : PAGE_KEYS_MAX,
+      limit: pacer.yields ? PAGE_KEYS_UNDER_LOAD : PAGE_KEYS_MAX,
       ...(after && { after }),
     } as const;
     return wait(to.ask(op, PULL_TIMEOUT_MS));
   };
-  const result = yield* throttle.run(ask);
+  const result = yield* pacer.run(ask);
   if (result.status === "error")
     return `node ${target} could not copy slots from ${source}: ${describeRefusal(result)}`;
   return result as PullResult;

@@ -2,6 +2,7 @@
 // down, because one of those may have the only copy of the latest write (M2). It blocks no other
 // slot (M7).
 
+import type { ClusterState, TopologyOperation } from "../../../shared/model/cluster-state.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { OperationChange } from "../../../shared/protocol/topology-changes.ts";
 import type { Epoch } from "../epoch.ts";
@@ -31,6 +32,16 @@ export function whyPaused({ peers }: Nodes, change: OperationChange): string | u
   if (change.op !== "replace" || change.as === "up") return undefined;
   const hasReturned = peers.get(change.node)?.up === true;
   return hasReturned ? `node ${change.node} answers again` : undefined;
+}
+
+/** M11: no operation makes clients wait for hours until a dead node is dropped. */
+export function whyYielding({ operations }: ClusterState, running: TopologyOperation): string | undefined {
+  const urgent = operations.find(({ change, begun }) => !begun && isDrop(change));
+  return urgent && !isDrop(running.change) ? `operation ${urgent.id} comes first` : undefined;
+}
+
+function isDrop(change: OperationChange): boolean {
+  return change.op === "replace" && change.as === "away";
 }
 
 /**

@@ -78,7 +78,7 @@ function* reconcileSlot(
   const members = [...sealed, ...change.added];
   const compared = { slot: epoch.slot(change.slot), stamp, members };
   try {
-    const found = yield* findDifferences(epoch, compared, { keyCount, throttle: undefined });
+    const found = yield* findDifferences(epoch, compared, { keyCount, pacer: undefined });
     checkActive(epoch);
     const { refusal } = found;
     if (refusal)

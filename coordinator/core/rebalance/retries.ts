@@ -2,11 +2,12 @@
 // as a whole. If that fails, its slots are tried again after all others, in batches of half the
 // size. So after some attempts the slot is alone.
 
+import type { NodeId } from "../../../shared/model/record.ts";
 import type { Move } from "./steps.ts";
 
 export class Retries {
-  /** The size of the batch in which each slot failed. The latest failure comes last. */
-  readonly #failed = new Map<number, number>();
+  /** The size of the batch in which each slot failed, and its source. The latest failure comes last. */
+  readonly #failed = new Map<number, { readonly size: number; readonly source: NodeId | undefined }>();
 
   /** In the order in which to try them. */
   order(moves: readonly Move[]): Move[] {
@@ -17,14 +18,18 @@ export class Retries {
 
   /** The moves that may be in the next batch. */
   next(ordered: readonly Move[]): readonly Move[] {
-    const size = ordered[0] && this.#failed.get(ordered[0].slot);
+    const size = ordered[0] && this.#failed.get(ordered[0].slot)?.size;
     return size === undefined ? this.#fresh(ordered) : ordered.slice(0, Math.ceil(size / 2));
   }
 
+  failedSource(slot: number): NodeId | undefined {
+    return this.#failed.get(slot)?.source;
+  }
+
   record(batch: readonly Move[], hasMoved: boolean): void {
-    for (const { slot } of batch) {
+    for (const { slot, source } of batch) {
       this.#failed.delete(slot);
-      if (!hasMoved) this.#failed.set(slot, batch.length);
+      if (!hasMoved) this.#failed.set(slot, { size: batch.length, source });
     }
   }
 

@@ -83,16 +83,17 @@ function* readSlots(
   slots: readonly number[],
   cancelled: () => boolean,
 ): Coroutine<string | undefined> {
-  const { peers, throttle } = epoch;
+  const { peers } = epoch;
+  const pacer = epoch.pace.on([id]);
   const damaged = `node ${id} is damaged, so the other copy is kept. See "Stale copies" in docs/failures.md`;
   if (slots.some((slot) => peers.get(id)?.isDamaged(slot) === true)) return damaged;
   let after: Cursor | undefined;
   do {
     if (cancelled() || !epoch.active()) return "cancelled";
     const stamps = slots.map((slot) => epoch.slot(slot).stamp);
-    const limit = throttle.clientsActive ? PAGE_KEYS_UNDER_LOAD : PAGE_KEYS_MAX;
+    const limit = pacer.yields ? PAGE_KEYS_UNDER_LOAD : PAGE_KEYS_MAX;
     const op = { op: "list", slots, stamps, limit, sizes: true, ...(after && { after }) } as const;
-    const page = yield* throttle.run(() => wait(peers.ask(id, op, TIMEOUT_MS)));
+    const page = yield* pacer.run(() => wait(peers.ask(id, op, TIMEOUT_MS)));
     if (page.status === "error")
       return page.code === "DAMAGED" ? damaged : `node ${id} could not read its slots: ${page.message}`;
     after = (page as ListResult).next;

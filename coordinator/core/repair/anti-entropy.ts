@@ -8,7 +8,7 @@
 // (repair.ts). The `repair` command does the same for all slots at once. In between, slots that are
 // due are compared, and their old tombstones are purged (tombstones.ts). That gives a slot a new
 // stamp, which would end its repair, so the two never overlap. While clients are active, all of
-// this is throttled.
+// this is paced (../rebalance/pace.ts).
 
 import { all, type Coroutine, run, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
@@ -150,7 +150,7 @@ export class AntiEntropy {
   }
 
   get #slotsAtOnce(): number {
-    return this.#epoch.throttle.clientsActive ? SLOTS_AT_ONCE_UNDER_LOAD : SLOTS_AT_ONCE;
+    return this.#epoch.pace.onAllNodes().yields ? SLOTS_AT_ONCE_UNDER_LOAD : SLOTS_AT_ONCE;
   }
 
   #idleSlots(): number[] {
@@ -197,7 +197,7 @@ export class AntiEntropy {
   }
 
   *#compareOnce(slots: readonly number[]): Coroutine<Comparison> {
-    const found = yield* this.#epoch.throttle.run(() => compareSlots(this.#epoch, slots));
+    const found = yield* this.#epoch.pace.onAllNodes().run(() => compareSlots(this.#epoch, slots));
     for (const compared of found.same) clearHints(this.#epoch, compared);
     return found;
   }
@@ -207,7 +207,7 @@ export class AntiEntropy {
    */
   *#repairGroups(work: Work, as: "alone" | "helping"): Coroutine<void> {
     const epoch = this.#epoch;
-    while (epoch.active() && (as === "alone" || !this.#epoch.throttle.clientsActive)) {
+    while (epoch.active() && (as === "alone" || !epoch.pace.onAllNodes().yields)) {
       const group = work.groups.shift();
       if (!group) return;
       const found = yield* repairSlots(epoch, group);

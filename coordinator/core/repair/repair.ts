@@ -38,16 +38,16 @@ interface RepairResult {
 }
 
 export function* repairSlots(epoch: Epoch, slots: readonly ComparedSlot[]): Coroutine<RepairResult> {
-  const { throttle } = epoch;
+  const pacer = epoch.pace.onAllNodes();
   const unrepaired = new Set<ComparedSlot>();
   const [first] = slots;
   const isLarge = slots.length === 1 && first !== undefined && hasParts(keyCountOf(first.digests.values()));
   const differences = yield* isLarge ? differencesIn(epoch, first, unrepaired) : listAll(epoch, slots, unrepaired);
   let keys = 0;
-  const keysAtOnce = (): number => (throttle.clientsActive ? KEYS_AT_ONCE_UNDER_LOAD : KEYS_AT_ONCE);
+  const keysAtOnce = (): number => (pacer.yields ? KEYS_AT_ONCE_UNDER_LOAD : KEYS_AT_ONCE);
   for (const { keys: group } of valueGroups(differences, newestBytes, keysAtOnce)) {
     if (!epoch.active()) break;
-    const done = yield* throttle.run(() => repairKeys(epoch, group));
+    const done = yield* pacer.run(() => repairKeys(epoch, group));
     keys += done.size;
     for (const difference of group) if (!done.has(difference)) unrepaired.add(difference.compared);
   }
@@ -60,12 +60,12 @@ function* listAll(
   slots: readonly ComparedSlot[],
   unlisted: Set<ComparedSlot>,
 ): Coroutine<readonly Difference[]> {
-  const { throttle } = epoch;
+  const pacer = epoch.pace.onAllNodes();
   const since = slots[0]?.firstMissedVersion;
   const listing = new Listing(slots, { sizes: true, ...(since && { since }) });
   do {
-    const limit = throttle.clientsActive ? PAGE_KEYS_UNDER_LOAD : PAGE_KEYS_MAX;
-    yield* throttle.run(() => listing.nextPage(epoch.peers, limit, LIST_TIMEOUT_MS));
+    const limit = pacer.yields ? PAGE_KEYS_UNDER_LOAD : PAGE_KEYS_MAX;
+    yield* pacer.run(() => listing.nextPage(epoch.peers, limit, LIST_TIMEOUT_MS));
   } while (listing.next && epoch.active());
   for (const compared of listing.incomplete) unlisted.add(compared);
   return listing.keys.filter((key) => !unlisted.has(key.compared) && differs(key));
@@ -78,7 +78,7 @@ function* differencesIn(
   unlisted: Set<ComparedSlot>,
 ): Coroutine<readonly Difference[]> {
   const keyCount = keyCountOf(compared.digests.values());
-  const { keys, refusal } = yield* findDifferences(epoch, compared, { keyCount, throttle: epoch.throttle });
+  const { keys, refusal } = yield* findDifferences(epoch, compared, { keyCount, pacer: epoch.pace.onAllNodes() });
   if (!refusal) return keys;
   unlisted.add(compared);
   return [];

@@ -15,7 +15,7 @@ import { PAGE_KEYS_MAX, PAGE_KEYS_UNDER_LOAD, PART_KEYS } from "../../../shared/
 import type { Cursor, DigestResult, OpResult, Refusal } from "../../../shared/protocol/node-messages.ts";
 import { compareKeys, type NodeId, type Stamp } from "../../../shared/model/record.ts";
 import type { Epoch } from "../epoch.ts";
-import type { Throttle } from "../sequencer/throttle.ts";
+import type { Pacer } from "../rebalance/pace.ts";
 import { type Compared, type ComparedKey, comparePositions, differs, Listing, newestOf } from "./listing.ts";
 
 /** A slot with fewer parts is listed as a whole. */
@@ -39,25 +39,25 @@ type Parts = Map<string | undefined, Digest>;
 
 /**
  * Asks for the digests of all parts. The first time, a node reads all keys for that.
- * @param throttle Undefined if a client is waiting for the result: then there are no pauses.
+ * @param pacer Undefined if a client is waiting for the result: then there are no pauses.
  * @returns undefined in the place of a node that does not answer
  */
 export function* readParts(
   { peers, active }: Epoch,
   { slot, holders }: { readonly slot: number; readonly holders: readonly Holder[] },
-  throttle: Throttle | undefined,
+  pacer: Pacer | undefined,
 ): Coroutine<readonly (Parts | undefined)[]> {
   const found = holders.map((): Parts | undefined => new Map());
   let open = holders.map((holder, place) => ({ ...holder, place, after: undefined as Cursor | undefined }));
   while (open.length > 0 && active()) {
-    const parts = throttle?.clientsActive === true ? PAGE_KEYS_UNDER_LOAD : PAGE_KEYS_MAX;
+    const parts = pacer?.yields === true ? PAGE_KEYS_UNDER_LOAD : PAGE_KEYS_MAX;
     const asked = open;
     const askOne = ({ node, stamp, after }: (typeof asked)[number]): Future<OpResult> => {
       const op = { op: "digest", slots: [slot], stamps: [stamp], parts, ...(after && { after }) } as const;
-      return peers.ask(node, op, throttle && BACKGROUND_TIMEOUT_MS);
+      return peers.ask(node, op, pacer && BACKGROUND_TIMEOUT_MS);
     };
     const ask = (): Coroutine<OpResult[]> => wait(all(asked.map(askOne)));
-    const answers = yield* throttle ? throttle.run(ask) : ask();
+    const answers = yield* pacer ? pacer.run(ask) : ask();
     open = asked.flatMap((one, index) => {
       const { parts: rows, next } = answers[index] as Partial<DigestResult>;
       if (!rows) found[one.place] = undefined;
@@ -119,16 +119,16 @@ export interface Differences<C extends Compared> {
  * Finds the keys of a slot in which its members differ. If it has many, and all members know parts,
  * only the parts that differ are listed.
  * @param keyCount How many keys the slot has, about.
- * @param throttle See `readParts`.
+ * @param pacer See `readParts`.
  */
 export function* findDifferences<C extends Compared>(
   epoch: Epoch,
   compared: C,
-  { keyCount, throttle }: { readonly keyCount: number; readonly throttle: Throttle | undefined },
+  { keyCount, pacer }: { readonly keyCount: number; readonly pacer: Pacer | undefined },
 ): Coroutine<Differences<C>> {
   const { slot, stamp, members } = compared;
   const holders = members.map((node) => ({ node, stamp }));
-  const parts = hasParts(keyCount) ? yield* readParts(epoch, { slot: slot.slot, holders }, throttle) : [];
+  const parts = hasParts(keyCount) ? yield* readParts(epoch, { slot: slot.slot, holders }, pacer) : [];
   const isKnown = parts.length > 0 && !parts.includes(undefined);
   const { ranges, agreed: before } = isKnown
     ? differingRanges(parts as readonly Parts[])
@@ -139,9 +139,9 @@ export function* findDifferences<C extends Compared>(
     const listing = new Listing([compared], { sizes: true }, { slot: slot.slot, key: range.after });
     const end = range.end === undefined ? undefined : { slot: slot.slot, key: range.end };
     do {
-      const limit = throttle?.clientsActive === true ? PAGE_KEYS_UNDER_LOAD : PAGE_KEYS_MAX;
-      const nextPage = (): Coroutine<void> => listing.nextPage(epoch.peers, limit, throttle && BACKGROUND_TIMEOUT_MS);
-      yield* throttle ? throttle.run(nextPage) : nextPage();
+      const limit = pacer?.yields === true ? PAGE_KEYS_UNDER_LOAD : PAGE_KEYS_MAX;
+      const nextPage = (): Coroutine<void> => listing.nextPage(epoch.peers, limit, pacer && BACKGROUND_TIMEOUT_MS);
+      yield* pacer ? pacer.run(nextPage) : nextPage();
       const [refusal] = listing.refusals;
       if (refusal || !epoch.active()) return { keys, agreed, refusal };
     } while (listing.next && (!end || comparePositions(listing.next, end) < 0));

@@ -1,20 +1,19 @@
-// Throttles background work (copying slots, repair) in favour of clients. The work runs in small
+// Throttles purges and the catch-ups of watchers in favour of clients. The work runs in small
 // steps. While clients are active, there is one step at a time, and a pause after it that is four
-// times as long. So clients have four fifths of the time for themselves. When the cluster is idle
-// there is no limit.
+// times as long. When the cluster is idle there is no limit. Moves and repairs have a limit for each
+// node instead (../rebalance/pace.ts).
 
 import { type Coroutine, Future, sleep, wait } from "../coroutine.ts";
+import { PACE_DEFAULT } from "../../../shared/limits.ts";
 import type { Timers } from "../../../shared/timers.ts";
 
-/** How much time clients get for each ms of a step. */
-const CLIENT_SHARE = 4;
 /**
  * Clients count as idle after this time without an operation. It is not zero, because clients that
  * are answered together also ask again together, and nothing is in flight in between.
  */
 const IDLE_AFTER_MS = 10;
-/** One slow answer must not stop background work for long. */
-const PAUSE_MS_MAX = 400;
+/** One slow answer must not stop background work for long, so only this much of a step counts. */
+const STEP_MS_MAX = 100;
 
 export interface ClientLoad {
   /** Operations that were started and not answered. */
@@ -60,7 +59,7 @@ export class Throttle {
   }
 }
 
-/** How long to pause after a step that took `ms`. */
-export function pauseAfter(ms: number): number {
-  return Math.min(PAUSE_MS_MAX, CLIENT_SHARE * ms);
+/** How long to pause after a step that took `ms`, so that the work takes this share of the time. */
+export function pauseAfter(ms: number, percent: number = PACE_DEFAULT): number {
+  return Math.min(STEP_MS_MAX, ms) * (100 / percent - 1);
 }

@@ -30,7 +30,7 @@ function refreshAll(keysOf: (slot: number) => number): { sizes: number[]; asked:
       slot,
       NODES.map((node) => ({ node, stamp: [1, 1] })),
     );
-  run(refreshDigests(epoch, { holders, throttle: undefined }));
+  run(refreshDigests(epoch, { holders, pacer: undefined }));
   return { sizes: sizes.filter((_, index) => index % NODES.length === 0), asked, inParts };
 }
 
