@@ -74,6 +74,7 @@ export class TopologyRequests {
     if (!leader?.active) return this.#host.notLeading();
     let result: object | KvError;
     if (request.op === "cancel") result = leader.topology.cancel(request.operation) ?? {};
+    else if (request.op === "pace") result = setPace(leader, request.percent);
     else if (request.op === "repair") result = yield* this.#repair(requester, leader, request.node);
     else if (request.op === "verify") result = yield* this.#verify(requester, leader);
     else result = yield* stepDown(leader, this.#host.links);
@@ -204,4 +205,9 @@ function* stepDown(leader: Leader, links: Links): Coroutine<object | KvError> {
 
 function isSameNode(change: OperationChange, { node, address }: AddNode): boolean {
   return change.op === "addnode" && change.node === node && change.address === address;
+}
+
+function setPace({ epoch }: Leader, percent: number): object {
+  epoch.pace.percent = percent;
+  return {};
 }

@@ -4,7 +4,7 @@
 // The shell shows the progress of such a change, but the leader runs it, so it continues if the
 // shell exits.
 
-import { WEIGHT_MAX } from "../../../shared/limits.ts";
+import { PACE_DEFAULT, PACE_MAX, WEIGHT_MAX } from "../../../shared/limits.ts";
 import type { PlanAnswer, ProgressAnswer, TopologyChange } from "../../../shared/protocol/client-messages.ts";
 import type { RepairAnswer } from "../../../shared/protocol/repair-messages.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
@@ -168,14 +168,27 @@ export const OPS: CommandSpec = {
   name: "ops",
   group: "cluster",
   args: [],
+  options: [
+    { name: "pace", value: "percent", help: `share of a node's time for moves and repairs; default: ${PACE_DEFAULT}` },
+  ],
   help: "rebalancing operations: running, waiting, recent",
-  examples: ["ops"],
-  run: async (context) => {
+  details: [
+    `The pace applies while clients are active. At ${PACE_MAX}, moves and repairs run as when idle.`,
+    "It lasts until the leader changes.",
+  ],
+  examples: ["ops", "ops --pace 100"],
+  writes: true,
+  onlyReads: (args) => args.options["pace"] === undefined,
+  checkWith: () => "ops",
+  run: async (context, args) => {
+    const percent = paceOf(args);
+    if (percent !== undefined) await context.call<"pace">({ op: "pace", percent });
     const answer = await context.call<"ops">({ op: "ops" });
     const none = answer.operations.length === 0;
     const lines = none ? ["There are no operations."] : operationLines(answer.operations, context.style);
     const since = `Includes everything since this leader was elected, ${durationText(answer.leaderSinceMs)} ago.`;
-    return { lines: [...lines, context.style.dim(since)], json: withoutId(answer) };
+    const pace = answer.pace === undefined ? [] : [paceText(answer.pace)];
+    return { lines: [...lines, ...pace, context.style.dim(since)], json: withoutId(answer) };
   },
 };
 
@@ -234,6 +247,19 @@ function weightOf(args: Arguments): number | undefined {
   throw new UsageError(
     `--weight must be a number above 0 and up to ${WEIGHT_MAX}, not ${safeText(truncate(typed, 40))}`,
   );
+}
+
+function paceOf(args: Arguments): number | undefined {
+  const typed = args.options["pace"];
+  if (typed === undefined) return undefined;
+  const percent = Number(/^(\d+)%?$/.exec(typed)?.[1]);
+  if (percent >= 1 && percent <= PACE_MAX) return percent;
+  throw new UsageError(`--pace must be a whole number from 1 to ${PACE_MAX}, not ${safeText(truncate(typed, 40))}`);
+}
+
+function paceText(percent: number): string {
+  const meaning = percent === PACE_MAX ? "run as when idle" : "get this share of a busy node's time";
+  return `Pace: ${percent} %. Moves and repairs ${meaning}.`;
 }
 
 function planLines(context: ShellContext, plan: PlanAnswer): readonly string[] {

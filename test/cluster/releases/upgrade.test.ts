@@ -15,7 +15,7 @@ import { ask } from "../../coordinator/redis/talk.ts";
 import { PATIENT, PATIENT_FLAGS } from "../../support/patient.ts";
 import { soon, until } from "../../support/polling.ts";
 import { freePort, freePortRange } from "../../support/ports.ts";
-import { closeEverything, expectKept, loadOn } from "../../support/processes/cluster-checks.ts";
+import { closeEverything, expectFilled, expectKept, fill, loadOn } from "../../support/processes/cluster-checks.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import type { Load } from "../../support/load/load.ts";
 import { longTest, variants } from "../../support/long.ts";
@@ -196,6 +196,46 @@ test.skipIf(!canBuild)("a rolling upgrade from the previous release fails no req
   }
   await restartCoordinators(cluster, step);
   await end();
+});
+
+longTest("a rolling upgrade during a move fails no request, and the new leader finishes the move", async ({ skip }) => {
+  skip(!canBuild);
+  const keys = 60_000;
+  const cluster = await ClusterProcess.start({ build: buildRelease(PREVIOUS_RELEASE), coordinators: 2 });
+  const latest = async () => (await cluster.call({ op: "ops" })).operations[0];
+  const pace = (percent: number) => cluster.call({ op: "pace", percent });
+  const upgradeNode = async (id: string): Promise<void> => {
+    await cluster.kill(id, "SIGTERM");
+    await cluster.startNode(id);
+    await until(`${id} to be in sync`, async () => {
+      const { nodes } = await cluster.call({ op: "status" });
+      return nodes.some((node) => node.id === id && node.behindMs === null && node.state !== "suspect");
+    });
+  };
+  await fill(cluster, keys);
+  await cluster.startNode("D");
+  await expect(pace(50)).rejects.toThrow("runs an older version, which does not support ops --pace");
+  const load = await loadOn(cluster, { ...PATIENT, clients: 1, thinkMs: 5 });
+
+  cluster.build = undefined; // ours
+  await upgradeNode("A");
+  await cluster.killCoordinator("second", "SIGTERM");
+  await cluster.startCoordinator("second");
+  await cluster.standbys(1);
+  const adding = cluster.addNode("D").catch(() => undefined); // its leader stops
+  await until(
+    "the first slots to move",
+    async () => (await latest())?.node === "D" && (await latest())!.slotsMoved > 0,
+  );
+  await cluster.killCoordinator("first", "SIGTERM");
+  await pace(5);
+  for (const id of ["D", "B"]) await upgradeNode(id);
+  expect(await latest()).toMatchObject({ node: "D", phase: expect.stringMatching(/moving|waiting/) as string });
+  await pace(100);
+  await adding;
+  await cluster.operationsEnded();
+  await expectNoneFailed(load);
+  await expectFilled(cluster, keys);
 });
 
 longTest("a rollback to the previous release, with empty data directories, fails no request", async ({ skip }) => {

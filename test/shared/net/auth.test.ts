@@ -174,6 +174,7 @@ describe("with a valid token", () => {
       "setreplica",
       "join",
       "cancel",
+      "pace",
       "repair",
       "stepdown",
     ];

@@ -62,6 +62,7 @@ export class Operator {
       { op: "repair" },
       { op: "repair", node },
       { op: "verify" },
+      { op: "pace", percent: pick(random, [10, 20, 100]) },
     ]);
   }
 }
