@@ -16,12 +16,8 @@ import {
   histogram,
   histogramSamples,
 } from "../../shared/metrics/prometheus-text.ts";
-import type {
-  MetricsAnswer,
-  NodeStatus,
-  OperationStatus,
-  StatusAnswer,
-} from "../../shared/protocol/client-messages.ts";
+import type { MetricsAnswer, NodeStatus, StatusAnswer } from "../../shared/protocol/client-messages.ts";
+import type { OperationStatus } from "../../shared/protocol/rebalance-messages.ts";
 import type { RepairProgress } from "../../shared/protocol/repair-messages.ts";
 import { DATA_NAMES, LEVELS } from "../../shared/protocol/operations.ts";
 import type { AppStats } from "../../shared/protocol/usage-messages.ts";

@@ -8,10 +8,10 @@
 import type {
   AnswerTo,
   CoordinatorMessage,
-  ProgressAnswer,
   TopologyChange,
   WatchedChange,
 } from "../../shared/protocol/client-messages.ts";
+import type { ProgressAnswer } from "../../shared/protocol/rebalance-messages.ts";
 import type { Level } from "../../shared/protocol/operations.ts";
 import type { Application, Grant } from "../../shared/model/applications.ts";
 import type { WireValue } from "../../shared/model/record.ts";

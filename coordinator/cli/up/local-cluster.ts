@@ -13,7 +13,8 @@ import { openSession, type Session } from "../../../shared/client/connection/ses
 import { retryTransient } from "../../../shared/client/requests/retries/retry-transient.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { openLog } from "../../../shared/process/log.ts";
-import type { NodeState, NodeStatus, OperationStatus } from "../../../shared/protocol/client-messages.ts";
+import type { NodeState, NodeStatus } from "../../../shared/protocol/client-messages.ts";
+import type { OperationStatus } from "../../../shared/protocol/rebalance-messages.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { parseAddress } from "../../../shared/model/address.ts";
 import { readClusterFile } from "../../../shared/client/connection/cluster-file.ts";

@@ -3,7 +3,7 @@
 import type { KvError } from "../../../shared/errors.ts";
 import type { TopologyOperation } from "../../../shared/model/cluster-state.ts";
 import { withOldNames } from "../../../shared/metrics/deprecated-names.ts";
-import type { OperationPhase, OperationStatus } from "../../../shared/protocol/client-messages.ts";
+import type { OperationPhase, OperationStatus } from "../../../shared/protocol/rebalance-messages.ts";
 import type { OperationChange } from "../../../shared/protocol/topology-changes.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { Retries } from "./retries.ts";

@@ -1,7 +1,7 @@
 // The terminal's progress bar for long operations.
 
 import cliProgress from "cli-progress";
-import type { OperationStatus } from "../../../shared/protocol/client-messages.ts";
+import type { OperationStatus } from "../../../shared/protocol/rebalance-messages.ts";
 import { progressText } from "../operations.ts";
 
 export interface ProgressBar {

@@ -4,7 +4,8 @@
 // background: the leader runs it, not the shell.
 
 import { KvError } from "../../../shared/errors.ts";
-import type { ProgressAnswer, TopologyChange } from "../../../shared/protocol/client-messages.ts";
+import type { TopologyChange } from "../../../shared/protocol/client-messages.ts";
+import type { ProgressAnswer } from "../../../shared/protocol/rebalance-messages.ts";
 import type { FollowResult } from "../command.ts";
 import { InterruptedError, messageOf } from "../failure.ts";
 import { operationMessages, progressText } from "../operations.ts";
