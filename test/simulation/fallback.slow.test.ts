@@ -121,7 +121,10 @@ const SLOW_LOSSES: Record<string, (cluster: ScriptedCluster) => void> = {
   },
   "is frozen": (cluster) => cluster.node(A).process.pause(),
   "is cut off": ({ world }) => {
-    for (const name of [B, ...world.coordinators.keys()]) (world.network.block(A, name), world.network.block(name, A));
+    for (const name of [B, ...world.coordinators.keys()]) {
+      world.network.block(A, name);
+      world.network.block(name, A);
+    }
   },
 };
 

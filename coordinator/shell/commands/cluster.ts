@@ -170,12 +170,12 @@ export const OPS: CommandSpec = {
   group: "cluster",
   args: [],
   options: [
-    { name: "pace", value: "percent", help: `share of a node's time for moves and repairs; default: ${PACE_DEFAULT}` },
+    { name: "pace", value: "percent", help: `a node's time for moves and repairs; default: ${PACE_DEFAULT}` },
   ],
   help: "rebalancing operations: running, waiting, recent",
   details: [
-    `The pace applies while clients are active. At ${PACE_MAX}, moves and repairs run as when idle.`,
-    "It lasts until the leader changes.",
+    "The pace applies while clients are active, until the leader changes.",
+    `At ${PACE_MAX}, moves and repairs run as when idle.`,
   ],
   examples: ["ops", "ops --pace 100"],
   writes: true,
