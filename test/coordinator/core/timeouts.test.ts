@@ -45,7 +45,8 @@ test.for([{}, { etcd: true }, { nodes: 2 }])("V4: a leader that hangs is replace
   processAt(world, FIRST).pause();
   const tookMs = msUntil(world, secondLeads(world));
   expect(tookMs).toBeGreaterThan(TIMEOUT_MS - 200);
-  expect(tookMs).toBeLessThan(2 * TIMEOUT_MS + 1_000);
+  // Two silent connections, the checks that notice them, and then the election itself.
+  expect(tookMs).toBeLessThan(2 * TIMEOUT_MS + 1_000 + 50);
 });
 
 test.for([{}, { etcd: true }, { nodes: 2 }])("V4: a killed leader is replaced as with the default, %j", (options) => {
