@@ -31,9 +31,13 @@ const MIGRATIONS = [
   ["strictNumber", "digits", [1, 5, 9]],
 ] as const;
 
-async function answerOf(records: Pick<Users, "list">, range: object): Promise<unknown> {
+async function answerOf(records: Pick<Users, "list">, range: object): Promise<[unknown[] | "refused", string[]]> {
   warned();
   return [await records.list("it", {}, range).then(idsOf, refused), warned()];
+}
+
+function countOf(records: Users, range: object): Promise<unknown> {
+  return records.count("it", {}, range).catch(refused);
 }
 
 describe.skipIf(!HAS_PACKAGES).each(DIALECTS)("$library, $form", (dialect) => {
@@ -56,15 +60,19 @@ describe.skipIf(!HAS_PACKAGES).each(DIALECTS)("$library, $form", (dialect) => {
     });
   });
 
-  test.each(MIGRATIONS)("a range finds the same older records after %s became %s", async (before, after, values) => {
+  test.each(MIGRATIONS)("a range meets the same older records after %s became %s", async (before, after, values) => {
     const deploy = deploys(dialect);
     const older = await deploy({ it: before }, SORTED);
     await older.insertMany(values.map((it) => ({ id: String(it), it })));
     const newer = await deploy({ it: after }, SORTED);
     await soon(() => assert.deepEqual(warned(), ["SCHEMA_CHANGED"]));
     for (const bound of [...values, ...values.map(String)])
-      for (const range of [{ from: bound }, { to: bound }])
-        assert.deepEqual(await answerOf(newer, range), await answerOf(older, range));
+      for (const range of [{ from: bound }, { to: bound }]) {
+        assert.deepEqual(await countOf(newer, range), await countOf(older, range));
+        const [ids, codes] = await answerOf(older, range);
+        const isRefused = after !== "lower" && after !== "upper" && ids.length > 0; // for its new type
+        assert.deepEqual(await answerOf(newer, range), [isRefused ? "refused" : ids, codes]);
+      }
   });
 
   test("a bound gets its case beside a slug that begins like a date", async () => {

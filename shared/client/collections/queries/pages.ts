@@ -6,6 +6,7 @@ import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, SCAN_LIMIT_DEFAULT } from "../../..
 import { CallDeadline } from "../../connection/takeover-signs.ts";
 import { hasExpired } from "../../waits/deadline.ts";
 import { checkCall } from "../model/arguments.ts";
+import { checkSortedType } from "./bounds/changed-type.ts";
 import { Loop, TransactionLoop } from "./loops.ts";
 import type { Page, Queries, Query } from "./queries.ts";
 import { decode } from "../values/record-codec.ts";
@@ -60,6 +61,7 @@ export async function readPage(
     for (const stored of page.items) {
       if (found.has(stored.at.id)) continue;
       const { record, error } = tryDecode(store, stored);
+      if (record) checkSortedType(page.index, options, stored, record);
       if (record && !isWanted(record)) continue;
       // This record begins the next page, which also reports it if it is invalid.
       if (next !== undefined) return { found, next };
@@ -109,6 +111,7 @@ export async function* iterate(
       const records: Fields[] = [];
       for (const stored of page.items.filter(({ at, sortKey }) => loop?.admit(at.id, sortKey) ?? true)) {
         const { record, error } = tryDecode(store, stored);
+        if (record) checkSortedType(page.index, options, stored, record);
         if (record) records.push(record);
         else await reportInvalid(store, stored, error);
       }

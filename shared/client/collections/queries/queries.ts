@@ -61,7 +61,7 @@ interface Confirmed {
   readonly record: StoredRecord;
 }
 
-interface Listed extends StoredRecord {
+export interface Listed extends StoredRecord {
   readonly sortKey: string;
 }
 

@@ -115,6 +115,27 @@ test("a declared field that the record's toJSON omits is refused, unless it is s
   expect([await plain.get("a"), warned()]).toEqual([{ id: "a", hash: "old", name: "Ann" }, []]);
 });
 
+class Ranked {
+  readonly #fields: Fields;
+  readonly id: unknown;
+
+  constructor(fields: Fields) {
+    this.#fields = fields;
+    this.id = fields["id"];
+  }
+
+  toJSON(): Fields {
+    return this.#fields;
+  }
+}
+
+test("a range takes a sorted field whose type only its JSON shows", async () => {
+  await (await prepared(SORTED)).insert({ id: "a", it: "https://example.org/" });
+  const ranked = { schema: schemaOf((it) => new Ranked(it) as unknown as Fields) };
+  for (const options of [ranked, mapping((it) => new URL(String(it)))])
+    expect(idsOf(await declared({ ...SORTED, ...options }).list("it", {}, { from: "h" }))).toEqual(["a"]);
+});
+
 test("a wrapper warns if it masks a stored value, and not if it keeps it", async () => {
   await (await prepared({})).insert({ id: "a", it: "https://example.org/" });
   await declared(mapping((it) => new URL(String(it)))).update("a", (it: Fields) => it);

@@ -14,11 +14,10 @@ import { STORED_DATE, storedDateOf, WITH_OFFSET } from "../../values/dates.ts";
 import { booleanIn, numberIn } from "../../values/guesses.ts";
 import { kindOfField } from "./field-kind.ts";
 import { type Group, kindOfGroup } from "./group-kind.ts";
-import { hasCase, type Kind } from "./kind.ts";
+import { hasCase, type Kind, SIDES } from "./kind.ts";
 
 type Side = (typeof SIDES)[number];
 
-const SIDES = ["from", "to", "startsWith"] as const;
 /** The start of a stored date, such as a month. A high character may end a search by prefix. */
 const DATE_PREFIX = /^(?!$)(\d{0,4}|\d{4}-\d{0,2}|\d{4}-\d\d-\d{0,2}(T[\d:.]*)?)[z-\u{10ffff}]?$/u;
 const ONE_DIGIT = /^\d{4}-(\d\d-)?\d(?!\d)/;

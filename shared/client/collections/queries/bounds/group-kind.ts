@@ -9,12 +9,12 @@ import { limitsOf } from "../../model/arguments.ts";
 import { encodeValue, recordKey, type StoredIndex } from "../../model/format.ts";
 import { prefixOf } from "../ranges.ts";
 import type { Store } from "../../store/store.ts";
-import { DATED_TEXT, SIGNED_YEAR, STORED_DATE } from "../../values/dates.ts";
+import { DATED_TEXT, SIGNED_YEAR } from "../../values/dates.ts";
 import { warnOfDateOrder } from "../../values/losses.ts";
 import { converts } from "../../values/spellings.ts";
 import { type QueryView, textOf } from "../../store/views.ts";
 import { firstEntries } from "../../store/walk.ts";
-import { hasCase, type Kind } from "./kind.ts";
+import { hasCase, type Kind, sortedTypeOf } from "./kind.ts";
 
 /** The groups of one query count as one. */
 export interface Group {
@@ -52,13 +52,14 @@ async function kindOfEnds(
   );
   const ends = (await Promise.all(reads)).flat();
   if (ends.length === 0) return "empty";
-  const values = ends.map(({ key }) => key.slice(prefixOf(key).length, key.indexOf("#", prefixOf(key).length)));
-  if (values.every((value) => value === "0" || value === "1")) return { type: "booleans" };
-  if (values.every((value) => value.charAt(0) > "=")) return { type: "numbers" };
-  if (!values.every((value) => value.startsWith("="))) return "mixed";
-  const texts = values.map((value) => value.slice(1));
+  const sortKeys = ends.map(({ key }) => key.slice(prefixOf(key).length));
+  const types = sortKeys.map(sortedTypeOf);
+  if (types.every((type) => type === "a boolean")) return { type: "booleans" };
+  if (types.every((type) => type === "a number")) return { type: "numbers" };
+  if (!types.every((type) => type === "text" || type === "a date")) return "mixed";
+  const texts = sortKeys.map((sortKey) => sortKey.slice(1, sortKey.indexOf("#")));
   if (texts.some((text) => SIGNED_YEAR.test(text))) warnOfDateOrder(store.declaration.name, index.name);
-  if (texts.every((text) => STORED_DATE.test(text))) return { type: "dates" };
+  if (types.every((type) => type === "a date")) return { type: "dates" };
   const type = texts.some((text) => DATED_TEXT.test(text)) ? "dated text" : "text";
   if (casing) return { type, casing: texts.some((text) => hasCasing(text, casing)) ? casing : "kept" };
   const needsCasing = [options.from, options.to, options.startsWith].some(hasCase);
