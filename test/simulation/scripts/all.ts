@@ -17,6 +17,7 @@ import { HEALING_SCRIPTS } from "./healing.ts";
 import { LEADER_SCRIPTS } from "./leader.ts";
 import { LISTING_SCRIPTS } from "./listings.ts";
 import { MOVE_SCRIPTS } from "./moves.ts";
+import { NARROW_LINK_SCRIPTS } from "./narrow-links.ts";
 import { PUBSUB_SCRIPTS } from "./pubsub.ts";
 import { PURGE_SCRIPTS } from "./purges.ts";
 import { RANGE_SCRIPTS } from "./ranges.ts";
@@ -63,6 +64,7 @@ export const SCRIPTS: Scripts = {
   ...RECOVERY_SCRIPTS,
   ...WATCH_SCRIPTS,
   ...LISTING_SCRIPTS,
+  ...NARROW_LINK_SCRIPTS,
   ...SNAPSHOT_SCRIPTS,
   ...PUBSUB_SCRIPTS,
   ...APPLICATION_SCRIPTS,
