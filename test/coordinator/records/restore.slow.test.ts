@@ -65,6 +65,18 @@ test("--at and --yes undo an update, and a second run changes nothing", async ()
   expect([await stored(), await users.check()]).toEqual([[ANN], []]);
 });
 
+test.each([
+  ["gets its expiry back", new Date("2100-01-01"), undefined],
+  ["gets its earlier expiry back", new Date("2100-01-01"), new Date("2200-01-01")],
+  ["loses an expiry that it did not have", undefined, new Date("2200-01-01")],
+])("a replaced record %s", async (_, expiresAt, later) => {
+  await users.insert(ANN, { expiresAt });
+  const { backups } = await backUp();
+  await users.put(ANN, { expiresAt: later });
+  await run(`records users restore 1 --from ${backups} --yes`);
+  expect([(await kv.get("users::record:1"))?.expiresAt, await users.check()]).toEqual([expiresAt, []]);
+});
+
 test("a refused restore changes nothing, and says why", async () => {
   await users.insertMany([ANN, BOB]);
   const { backups } = await backUp();

@@ -84,6 +84,15 @@ describe.each(STORES)("on %s", (kind) => {
     await fc.assert(property, { seed: SEED, numRuns });
   });
 
+  // The leader lists 16 at a time.
+  test.each([0, 15, 16, 39])("of 40 ranges, an insert into number %i is a conflict", async (changed) => {
+    const kv = fresh();
+    const read = async (tx: Transaction): Promise<void> => {
+      for (const number of numbers(40)) await toArray(tx.scan({ prefix: `p${number}~` }));
+    };
+    expect(await runsBeside(kv, read, () => kv.put(`p${changed}~a`, "new"))).toBe(2);
+  });
+
   test("a new value is a conflict only if the old one was read", async () => {
     const kv = fresh();
     const write = () => kv.put("p~a", "value");
