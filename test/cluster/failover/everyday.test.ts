@@ -2,6 +2,7 @@
 import { afterEach, expect, onTestFinished, test } from "vitest";
 import { RedisServer } from "../../../coordinator/redis/server.ts";
 import { connect } from "../../../shared/client/client.ts";
+import { DEADLINE_MS_DEFAULT } from "../../../shared/limits.ts";
 import { NO_SECURITY } from "../../../shared/net/security.ts";
 import { ask } from "../../coordinator/redis/talk.ts";
 import { BusyCallers } from "../../support/load/busy-callers.ts";
@@ -34,11 +35,10 @@ async function failOver(
 test("the death of the leader leaves no outcome unknown", async () => {
   const cluster = await ClusterProcess.start({ coordinators: 2 });
   await using kv = await connect(cluster.addresses, PATIENT);
-  await using callers = await BusyCallers.start([kv, kv]);
+  await using callers = await BusyCallers.start([kv, kv], { ttlMs: PATIENT.timeoutMs, waitMs: PATIENT.timeoutMs });
   for (let kills = 0; kills < 2; kills++) await failOver(cluster, callers, "SIGKILL");
   const { errors, miscounted } = await callers.stop();
-  // On a slow machine, a lock's own times can run out.
-  expect([...errors.filter((error) => !error.includes(" lock: ")), ...miscounted]).toEqual([]);
+  expect([...errors, ...miscounted]).toEqual([]);
 });
 
 test("the Redis port counts each increment of a hot key once when the leader dies", async () => {
@@ -67,16 +67,19 @@ test("the Redis port counts each increment of a hot key once when the leader die
   }
 });
 
-// A slow machine can exceed the default timeout, so the errors are only printed.
-longTest("default options outlast ten kills and ten freezes", async () => {
+// A slow machine can exceed the default timeout. On virtual time, failover-errors.slow.test.ts shows
+// that no call fails at all.
+longTest("with default options, ten kills and ten freezes fail no call before its timeout", async () => {
   const cluster = await ClusterProcess.start({ coordinators: 2, ...IMPATIENT });
   await using kv = await connect(cluster.addresses);
   await using callers = await BusyCallers.start([kv, kv]);
   for (let round = 0; round < 10; round++)
     for (const signal of ["SIGKILL", "SIGSTOP"] as const) await failOver(cluster, callers, signal);
-  const { calls, errors, miscounted } = await callers.stop();
+  const { calls, errors, failures, miscounted } = await callers.stop();
   console.log([`${errors.length} errors in ${calls} calls`, ...errors].join("\n"));
-  expect(miscounted).toEqual([]);
+  // The client gives up early if its pause before a retry, of up to a second, would pass the deadline.
+  const early = failures.filter(({ afterMs }) => afterMs < DEADLINE_MS_DEFAULT / 2);
+  expect([...early, ...miscounted]).toEqual([]);
 });
 
 test.skipIf(!hasReleases())("a rolling upgrade applies nothing twice, also if leaders die in it", async () => {

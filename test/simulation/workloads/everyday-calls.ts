@@ -4,7 +4,7 @@ import { Queue, setDefaultBackendFactory } from "bullmq";
 import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
 import { RateLimitStore } from "../../../shared/client/adapters/rate-limit.ts";
 import { type SessionData, SessionStore } from "../../../shared/client/adapters/session.ts";
-import type { Collection, KvClient, StandardSchema } from "../../../shared/client/client.ts";
+import type { Collection, KvClient, LockOptions, StandardSchema } from "../../../shared/client/client.ts";
 import { sleep } from "./application.ts";
 
 /** Of each kind, by all its clients together. */
@@ -68,8 +68,11 @@ function readBeside(read: () => Promise<unknown>, write: () => Promise<unknown>)
   return { call };
 }
 
+/** @param lockTimes In place of the usual ones, which can run out on a slow machine. */
+type CallerOf = (kv: KvClient, client: number, lockTimes?: LockOptions) => Caller | Promise<Caller>;
+
 /** The clients of one kind share their keys, and begin one after the other. */
-export const EVERYDAY_CALLS: Readonly<Record<string, (kv: KvClient, client: number) => Caller | Promise<Caller>>> = {
+export const EVERYDAY_CALLS: Readonly<Record<string, CallerOf>> = {
   get: (kv) => ({ call: () => kv.get("key") }),
   "put of an own key": (kv) => ({ call: (number) => kv.put(`${number}`, "value") }),
   "get beside a put": (kv, client) =>
@@ -168,10 +171,12 @@ export const EVERYDAY_CALLS: Readonly<Record<string, (kv: KvClient, client: numb
       isDistinct: true,
     };
   },
-  "own lock": (kv) => ({ call: async (number) => await (await kv.lock(`${number}`)).release() }),
-  "contended lock": (kv) => ({
+  "own lock": (kv, _client, lockTimes) => ({
+    call: async (number) => await (await kv.lock(`${number}`, { ttlMs: lockTimes?.ttlMs })).release(),
+  }),
+  "contended lock": (kv, _client, lockTimes) => ({
     call: async () => {
-      const lock = await kv.lock("job", { waitMs: 9_000 });
+      const lock = await kv.lock("job", { waitMs: 9_000, ...lockTimes });
       await lock.release();
       return lock.fencingToken;
     },

@@ -1,6 +1,6 @@
 // Two busy callers for each everyday call, on real processes. It counts their errors, and checks
 // that every call was applied at most once, and every confirmed one exactly once.
-import type { KvClient } from "../../../shared/client/client.ts";
+import type { KvClient, LockOptions } from "../../../shared/client/client.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { type Caller, EVERYDAY_CALLS } from "../../simulation/workloads/everyday-calls.ts";
 import { until } from "../polling.ts";
@@ -13,15 +13,24 @@ interface Kind {
   begun: number;
 }
 
+interface Failure {
+  readonly text: string;
+  /** Since the start of its call. */
+  readonly afterMs: number;
+}
+
 export interface Verdict {
   readonly calls: number;
   readonly errors: readonly string[];
+  /** The errors that have reached a caller. */
+  readonly failures: readonly Failure[];
   readonly miscounted: readonly string[];
 }
 
 export class BusyCallers implements AsyncDisposable {
   readonly #kinds: readonly Kind[];
   readonly #running: Promise<unknown>;
+  readonly #failures: Failure[] = [];
   #isStopped = false;
 
   private constructor(kinds: readonly Kind[]) {
@@ -30,11 +39,12 @@ export class BusyCallers implements AsyncDisposable {
   }
 
   /** @param clients Those of the two callers, who share their keys. They may be the same. */
-  static async start(clients: readonly [KvClient, KvClient]): Promise<BusyCallers> {
+  static async start(clients: readonly [KvClient, KvClient], lockTimes?: LockOptions): Promise<BusyCallers> {
     const kinds: Kind[] = [];
     for (const [name, callerOf] of Object.entries(EVERYDAY_CALLS)) {
       const callers: Caller[] = [];
-      for (const [index, kv] of clients.entries()) callers.push(await callerOf(kv.prefix(`${name}:`), index));
+      for (const [index, kv] of clients.entries())
+        callers.push(await callerOf(kv.prefix(`${name}:`), index, lockTimes));
       kinds.push({ name, callers, results: [], errors: [], begun: 0 });
     }
     return new BusyCallers(kinds);
@@ -56,6 +66,7 @@ export class BusyCallers implements AsyncDisposable {
     return {
       calls: this.#kinds.reduce((sum, { begun }) => sum + begun, 0),
       errors: this.#kinds.flatMap(({ name, errors }) => errors.map(({ message }) => `${name}: ${message}`)),
+      failures: this.#failures,
       miscounted: (await Promise.all(this.#kinds.map(miscountOf))).flat(),
     };
   }
@@ -68,9 +79,13 @@ export class BusyCallers implements AsyncDisposable {
 
   async #call(kind: Kind, caller: Caller): Promise<void> {
     while (!this.#isStopped) {
+      const startMs = performance.now();
       await caller.call(kind.begun++).then(
         (result) => kind.results.push(result),
-        (error: Error) => kind.errors.push(error),
+        (error: Error) => {
+          kind.errors.push(error);
+          this.#failures.push({ text: `${kind.name}: ${error.message}`, afterMs: performance.now() - startMs });
+        },
       );
     }
   }
