@@ -45,8 +45,10 @@ export const SWITCH: CommandSpec = {
   details: [
     "After `switch A`, get shows the value that node A has, which may be stale.",
     "Other commands still go to the leader. `switch` alone goes back.",
+    "`switch 2` means the second row of `nodes`, unless a node has that id.",
+    "A number above the count of nodes is a port.",
   ],
-  examples: ["switch A", "switch 127.0.0.1:7402", "switch"],
+  examples: ["switch A", "switch 2", "switch 127.0.0.1:7402", "switch"],
   run: async (context, args) => {
     const connection = await context.switchTo(args.words["node|host:port"]);
     return { lines: [connectionLine(connection)], json: { status: "ok", ...connection } };

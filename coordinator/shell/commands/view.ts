@@ -36,6 +36,7 @@ import {
   tableWithNotes,
   truncate,
 } from "../text.ts";
+import { typedNode } from "../typed-node.ts";
 
 /** A command that sends one request, and renders the answer. */
 function view<Op extends "stats" | "ring" | "metrics" | "slowlog" | "clients">(
@@ -78,7 +79,8 @@ export const STATUS: CommandSpec = {
   group: "inspect",
   args: [{ name: "id", kind: "node", optional: true }],
   help: "overview of the cluster, or of one node",
-  examples: ["status", "status A"],
+  details: ["`status 2` means the second row of `nodes`, unless a node has that id."],
+  examples: ["status", "status A", "status 2"],
   run: async (context, args) => {
     const answer = await context.call<"status">({ op: "status" });
     const id = args.words["id"] ?? (context.connection.kind === "node" ? context.connection.name : undefined);
@@ -193,8 +195,7 @@ function statsLines(answer: StatsAnswer, { isTerminal, style }: ShellContext): r
 
 function findNode(answer: StatusAnswer, id: string): NodeStatus {
   const node =
-    answer.nodes.find((candidate) => candidate.id === id) ??
-    answer.nodes.find((candidate) => candidate.id.toLowerCase() === id.toLowerCase());
+    typedNode(answer.nodes, id) ?? answer.nodes.find((candidate) => candidate.id.toLowerCase() === id.toLowerCase());
   if (node) return node;
   const ids = answer.nodes.map((candidate) => candidate.id).join(", ");
   throw new KvError("NO_SUCH_NODE", `there is no node ${safeText(truncate(id, 70))}. The nodes are: ${ids}`);

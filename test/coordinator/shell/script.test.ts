@@ -271,6 +271,31 @@ describe("which process gets a command", () => {
     expect(output).toContain("Reads now go to node A (127.0.0.1:5001)");
   });
 
+  test.each([
+    [["B", "A", "C"], "2", "A"],
+    [["B", "A", "C"], "3", "C"],
+    [["2", "A", "C"], "2", "2"],
+    [["2", "A", "C"], "1", "2"],
+  ])("among the nodes %j, `status` and `switch` take %s for %s", async (ids, typed, id) => {
+    const cluster = new FakeCluster();
+    for (const [row, one] of ids.entries()) cluster.addNode(one, `127.0.0.1:${5001 + row}`);
+    const run = (name: string) => runLines([`status ${name}`, `switch ${name}`], { cluster });
+    const { output, status } = await run(typed);
+    expect([output, status]).toEqual([(await run(id)).output, 0]);
+    expect(output).toContain(`Reads now go to node ${id} (`);
+  });
+
+  test("a number without a row of `nodes` is a port for `switch`, and no other command takes a row", async () => {
+    const cluster = clusterWithKeys(1);
+    const { output, errors } = await runLines(["switch 2", "switch 01", "switch 5001", "status 2", "status 0"], {
+      cluster,
+    });
+    expect(output).toMatch(/coordinator 127.0.0.1:2\..*coordinator 127.0.0.1:1\..*node A /s);
+    expect(errors).toMatch(/there is no node 2.*there is no node 0/s);
+    await runLines(["repair 1", "removenode 1"], { cluster });
+    expect(cluster.received.flatMap((message) => ("node" in message ? [message.node] : []))).toEqual(["1", "1"]);
+  });
+
   test("switching to an address that does not answer changes nothing", async () => {
     const cluster = clusterWithKeys(1);
     const connect = (address?: string) =>
