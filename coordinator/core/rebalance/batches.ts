@@ -16,7 +16,7 @@ import { isUrgent, type Move } from "./steps.ts";
 /** Batches that a node sends, and that it receives. Their pages stay below NODE_PENDING_WRITES_MAX. */
 const NODE_BATCHES_MAX = 4;
 /** Routes share a batch while they have so few keys together. */
-const SHARED_KEYS_MAX = 1_000;
+const SHARED_KEYS_MAX = 10_000;
 /** If so many batches of a route fail one after the other, the rest probably would, too. */
 const FAILURES_MAX = 3;
 

@@ -30,7 +30,7 @@ export function* moveAll(epoch: Epoch, batches: Batches, operation: MovingOperat
     yield* nextIteration(epoch.timers);
     if (batches.hasMore) paused ??= operation.whyPaused();
     const mayBegin = paused === undefined && epoch.active() && !operation.cancelled();
-    const batch = mayBegin ? batches.next(operation.progress.slotsMoved === 0) : undefined;
+    const batch = mayBegin ? batches.next(operation.progress.slotsMoved === 0 && running === 0) : undefined;
     if (batch) {
       running++;
       const request = { moves: batch.moves, givenUp: operation.givenUp(), cutovers };

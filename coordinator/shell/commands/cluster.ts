@@ -169,9 +169,7 @@ export const OPS: CommandSpec = {
   name: "ops",
   group: "cluster",
   args: [],
-  options: [
-    { name: "pace", value: "percent", help: `a node's time for moves and repairs; default: ${PACE_DEFAULT}` },
-  ],
+  options: [{ name: "pace", value: "percent", help: `a node's time for moves and repairs; default: ${PACE_DEFAULT}` }],
   help: "rebalancing operations: running, waiting, recent",
   details: [
     "The pace applies while clients are active, until the leader changes.",
