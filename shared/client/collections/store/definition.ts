@@ -62,11 +62,17 @@ export class StoredDefinition {
 
   /** Lets a write assume that the definition is unchanged. No refusal may rest on that. */
   assumeIn(view: TransactionView): void {
-    const known = this.#copies[view.copy] ?? this.#latest;
+    const known = this.#copies[view.copy] ?? this.#commonCopy;
     const parsed = this.#parsed;
     if (!known || known.text !== parsed?.text || parsed.definition.minVersion > this.#declaration.version) return;
     const isReady = this.#declaration.indexes.every(({ name }) => parsed.own.get(name)?.ready);
     if (isReady) view.assume(definitionKey(this.#root, view.copy), known);
+  }
+
+  /** Stands for the copies that were not seen, unless those that were have versions of their own. */
+  get #commonCopy(): Value | undefined {
+    const latest = this.#latest;
+    return this.#copies.every((copy) => !copy || copy.version === latest?.version) ? latest : undefined;
   }
 
   /** A change of one copy outdates all, so that only one write pays for it. */

@@ -77,7 +77,7 @@ test.each([1, 4])("%d writers learn the versions of a restored definition, and p
   await fill(running, names(writers));
   await restoreDefinition();
   for (const users of [running, declared(UNIQUE)]) {
-    expect(await repeatedRuns(users, writers)).toBeLessThanOrEqual(COPIES.length);
+    expect(await repeatedRuns(users, writers)).toBeLessThanOrEqual(2 * writers);
     expect(await repeatedRuns(users, writers)).toBe(0);
   }
   expect(await repeatedRuns(await prepared(UNIQUE), writers)).toBe(0);
