@@ -70,7 +70,8 @@ describe.skipIf(!HAS_PACKAGES).each(DIALECTS)("$library, $form", (dialect) => {
       for (const range of [{ from: bound }, { to: bound }]) {
         assert.deepEqual(await countOf(newer, range), await countOf(older, range));
         const [ids, codes] = await answerOf(older, range);
-        const isRefused = after !== "lower" && after !== "upper" && ids.length > 0; // for its new type
+        const staysText = before === "text" && ["lower", "upper", "date"].includes(after);
+        const isRefused = !staysText && ids.length > 0; // for its new type
         assert.deepEqual(await answerOf(newer, range), [isRefused ? "refused" : ids, codes]);
       }
   });

@@ -61,7 +61,7 @@ export async function readPage(
     for (const stored of page.items) {
       if (found.has(stored.at.id)) continue;
       const { record, error } = tryDecode(store, stored);
-      if (record) checkSortedType(page.index, options, stored, record);
+      if (record) checkSortedType(page, options, stored, record);
       if (record && !isWanted(record)) continue;
       // This record begins the next page, which also reports it if it is invalid.
       if (next !== undefined) return { found, next };
@@ -111,7 +111,7 @@ export async function* iterate(
       const records: Fields[] = [];
       for (const stored of page.items.filter(({ at, sortKey }) => loop?.admit(at.id, sortKey) ?? true)) {
         const { record, error } = tryDecode(store, stored);
-        if (record) checkSortedType(page.index, options, stored, record);
+        if (record) checkSortedType(page, options, stored, record);
         if (record) records.push(record);
         else await reportInvalid(store, stored, error);
       }

@@ -4,30 +4,36 @@
 import { types } from "node:util";
 import { type Fields, fieldsIn } from "../../../../json.ts";
 import { quotedKey } from "../../../../text.ts";
-import { encodeValue, type IndexedField, type StoredIndex, valueOf } from "../../model/format.ts";
+import { encodeValue, type IndexedField, valueOf } from "../../model/format.ts";
 import type { RangeOptions } from "../../model/types.ts";
 import { invalid } from "../../values/record-codec.ts";
 import { recordJson } from "../../values/record-json.ts";
-import type { Listed } from "../queries.ts";
+import type { Listed, Page } from "../queries.ts";
+import { isWithin } from "../ranges.ts";
 import { SIDES, type SortedType, sortedTypeOf } from "./kind.ts";
+
+const TEXTS: ReadonlySet<SortedType> = new Set(["text", "a date"] as const);
 
 /**
  * @param record What the schema makes of `listed`.
  * @throws KvError INVALID_VALUE
  */
-export function checkSortedType(index: StoredIndex, bounds: RangeOptions, listed: Listed, record: Fields): void {
+export function checkSortedType({ index, range }: Page, bounds: RangeOptions, listed: Listed, record: Fields): void {
   const [sorted] = index.sort;
   if (!sorted || SIDES.every((side) => bounds[side] === undefined)) return;
   const stored = sortedTypeOf(listed.sortKey);
-  if (typeIn(record, sorted) === stored) return;
+  if (sortedTypeOf(encodedIn(record, sorted)) === stored) return;
   // Only its JSON shows what a record with a class or a `toJSON` would store.
-  const read = typeIn(fieldsIn(recordJson(listed.at.key, record)), sorted);
+  const value = encodedIn(fieldsIn(recordJson(listed.at.key, record)), sorted);
+  const read = sortedTypeOf(value);
   if (read === stored) return;
+  // A date is stored as text, so the bounds can still judge it.
+  if (TEXTS.has(stored) && TEXTS.has(read) && isWithin(range, value + listed.sortKey.replace(/^[^#]*#/, ""))) return;
   const change = `stores ${quotedKey(sorted.field)} as ${stored}, and the schema reads it as ${read}`;
   throw invalid(listed.at, `${change}, so a range of the index ${index.name} would be wrong: call rewrite()`);
 }
 
-function typeIn(fields: Fields, sorted: IndexedField): SortedType {
+function encodedIn(fields: Fields, sorted: IndexedField): string {
   const value = valueOf(fields, sorted);
-  return sortedTypeOf(encodeValue(types.isDate(value) ? value.toJSON() : value));
+  return encodeValue(types.isDate(value) ? value.toJSON() : value, sorted);
 }
