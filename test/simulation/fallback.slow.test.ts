@@ -9,6 +9,7 @@ import { stateOfA, writeOnlyToB } from "./scripts/fallback.ts";
 import { A, B, C, KEY, ScriptedCluster, step } from "./scripts/script.ts";
 import { sleep } from "./workloads/application.ts";
 import { Watchers } from "./workloads/watchers.ts";
+import type { Message } from "./world/world.ts";
 
 function pair(slots = 16): ScriptedCluster {
   return new ScriptedCluster(SEED, new Set(), { members: 2, copies: 2, slots, readCache: true });
@@ -173,4 +174,17 @@ test.each([
   expect(cluster.get(key)).toBe("v");
   world.startNode(A);
   world.runUntil(() => world.leader!.core!.state!.slots.every(({ members }) => members.length === 2));
+});
+
+test("nodes shows a dropped node as up only when it has all its slots again, as a rolling restart needs", () => {
+  const cluster = pair(1_024);
+  const { world } = cluster;
+  fill(cluster, 3_000);
+  world.crashNode(A);
+  cluster.put("new");
+  world.startNode(A);
+  const rowOfA = (): Message => (cluster.must({ op: "nodes" })["nodes"] as Message[])[0]!;
+  let row = rowOfA();
+  while (row["state"] !== "up") row = rowOfA();
+  expect(row["slots"]).toBe(1_024);
 });
