@@ -63,7 +63,7 @@ async function play(seed: number, use: (scene: Scene) => Promise<void>): Promise
       const startedAt = world.timers.now;
       const speedUps = [
         cluster.delay(between(world.random, 150, 300), step("list")),
-        cluster.delay(2_500, step("pull")),
+        cluster.delay(4_000, step("pull")),
       ];
       const working = work().then(() => true);
       while (!(await Promise.race([working, sleep(700)]))) {
