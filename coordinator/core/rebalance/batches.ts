@@ -7,6 +7,7 @@
 
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { Epoch } from "../epoch.ts";
+import type { Work } from "../work.ts";
 import { nextBatch } from "./change.ts";
 import { sourcesOf } from "./precopy.ts";
 import type { Retries } from "./retries.ts";
@@ -43,11 +44,11 @@ export class Batches {
   /** Running batches, by the ends of their routes. */
   readonly #running = new Map<string, number>();
 
-  constructor(epoch: Epoch, moves: readonly Move[], sizeOf: (slot: number) => SlotSize, retries: Retries) {
+  constructor(epoch: Epoch, routes: readonly Route[], sizeOf: (slot: number) => SlotSize, retries: Retries) {
     this.#epoch = epoch;
     this.#sizeOf = sizeOf;
     this.#retries = retries;
-    this.#routes = this.#planRoutes(moves);
+    this.#routes = routes;
   }
 
   /** Whether some moves have not begun. */
@@ -99,25 +100,31 @@ export class Batches {
     }
     return chosen;
   }
+}
 
-  /** Gives each slot the source that has least to send, but not one that has just failed with it. */
-  #planRoutes(moves: readonly Move[]): Route[] {
-    const routes = new Map<string, Route>();
-    const sent = new Map<NodeId, number>();
-    for (const move of moves) {
-      const { slot } = move;
-      const { members } = this.#epoch.slot(slot);
-      const targets = move.members.filter((id) => !members.includes(id)).sort();
-      const failed = this.#retries.failedSource(slot);
-      const cost = (id: NodeId): number => (id === failed ? Number.MAX_VALUE : (sent.get(id) ?? 0));
-      const sources = targets.length > 0 ? sourcesOf(this.#epoch, slot, members) : [];
-      const [source] = sources.sort((one, other) => cost(one) - cost(other));
-      if (source !== undefined) sent.set(source, (sent.get(source) ?? 0) + targets.length * this.#sizeOf(slot).keys);
-      const ends = [...(source === undefined ? [] : [`from ${source}`]), ...targets.map((id) => `to ${id}`)];
-      const route = routes.get(ends.join()) ?? { ends, left: [], isRunning: false, failures: 0 };
-      routes.set(ends.join(), route);
-      route.left.push({ ...move, source });
-    }
-    return [...routes.values()];
+/** Gives each slot the source that has least to send, but not one that has just failed with it. */
+export function* planRoutes(
+  epoch: Epoch,
+  moves: readonly Move[],
+  sizeOf: (slot: number) => SlotSize,
+  retries: Retries,
+): Work<Route[]> {
+  const routes = new Map<string, Route>();
+  const sent = new Map<NodeId, number>();
+  for (const move of moves) {
+    const { slot } = move;
+    const { members } = epoch.slot(slot);
+    const targets = move.members.filter((id) => !members.includes(id)).sort();
+    const failed = retries.failedSource(slot);
+    const cost = (id: NodeId): number => (id === failed ? Number.MAX_VALUE : (sent.get(id) ?? 0));
+    const sources = targets.length > 0 ? sourcesOf(epoch, slot, members) : [];
+    const [source] = sources.sort((one, other) => cost(one) - cost(other));
+    if (source !== undefined) sent.set(source, (sent.get(source) ?? 0) + targets.length * sizeOf(slot).keys);
+    const ends = [...(source === undefined ? [] : [`from ${source}`]), ...targets.map((id) => `to ${id}`)];
+    const route = routes.get(ends.join()) ?? { ends, left: [], isRunning: false, failures: 0 };
+    routes.set(ends.join(), route);
+    route.left.push({ ...move, source });
+    yield 1;
   }
+  return [...routes.values()];
 }

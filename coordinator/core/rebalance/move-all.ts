@@ -67,6 +67,7 @@ function* moveBatch(
       progressed();
     },
   };
+  yield* nextIteration(epoch.timers); // choosing the batch has gone through all of its slots
   for (const { slot } of request.moves) epoch.moving.add(slot);
   const result = yield* migrate(epoch, request, observer);
   for (const { slot } of request.moves) epoch.moving.delete(slot);
