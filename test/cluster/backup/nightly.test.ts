@@ -148,5 +148,5 @@ test("a restore that is killed leaves a directory that open refuses, and can run
   await holdfast("restore backups --into data");
   await using kv = await open(inFolder("data"), PATIENT);
   expect(await toArray(kv.scan())).toHaveLength(keys);
-  expect((await kv.get("key0"))?.version).toMatch(/^1001\./);
+  expect((await kv.get("key0"))?.version).toMatch(/^1201\./);
 });
