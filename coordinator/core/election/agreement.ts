@@ -61,6 +61,8 @@ export interface CampaignOptions {
    * moment.
    */
   readonly leaderIsSuspect?: boolean;
+  /** The promise of a leader that hands over (T16). */
+  readonly journalsClosedAt?: Ballot | undefined;
 }
 
 /** The pause between the two pre-votes. A leader needs less to reach a node that is back. */
@@ -86,6 +88,8 @@ export interface AcceptedState {
 
 export interface WonEpoch extends AcceptedState {
   readonly epoch: number;
+  /** The state has not changed since the previous leader closed the journals (T16). */
+  readonly areJournalsClosed?: boolean;
 }
 
 export interface Proposal {

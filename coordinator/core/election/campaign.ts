@@ -27,6 +27,7 @@ import {
   type Ballot,
   type ClusterId,
   compare,
+  equal,
   type Incarnation,
   type OwnerId,
   type Version,
@@ -182,7 +183,7 @@ interface Discovery {
 }
 
 export function* campaign(candidate: VoterCandidate, options: CampaignOptions): Coroutine<CampaignResult> {
-  const { newest } = options;
+  const { newest, journalsClosedAt } = options;
   const known: Discovery = {
     ballot: newest?.ballot ?? ZERO,
     state: newest?.state,
@@ -207,7 +208,9 @@ export function* campaign(candidate: VoterCandidate, options: CampaignOptions): 
     yield* wait(sleep(candidate.timers, ASK_AGAIN_MS));
     refused = yield* prevote(candidate, known, known.state);
   }
-  return refused ?? (yield* collectPromises(candidate, known));
+  const result = refused ?? (yield* collectPromises(candidate, known));
+  if (result.type !== "won" || !journalsClosedAt) return result;
+  return { ...result, areJournalsClosed: equal(known.ballot, journalsClosedAt) }; // T16
 }
 
 /**

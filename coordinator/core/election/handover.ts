@@ -1,21 +1,23 @@
 // A planned change of leader, for `stepdown` and SIGTERM (V7). Once a standby has answered a roll
-// call, the leader holds new operations, drains the running ones, and asks one standby to take
-// over. If none does, it resumes.
+// call, the leader holds new operations, drains the running ones, closes the journals (T16), and
+// asks one standby to take over. If none does, it resumes.
 
 import { KvError } from "../../../shared/errors.ts";
+import type { Ballot } from "../../../shared/model/record.ts";
 import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
 import { type Coroutine, Future, gather, run, sleep, wait } from "../coroutine.ts";
 import type { Epoch } from "../epoch.ts";
 import type { Links } from "../replicas/links.ts";
 import type { Sequencer } from "../sequencer/sequencer.ts";
 import type { Timeouts } from "../timeouts.ts";
+import { CLOSE_MS_MAX } from "../transactions/journal-gate.ts";
 import type { StandbyList } from "./standby-list.ts";
 
 const POLL_MS = 20;
 
 /** The longest that one attempt takes. */
 export function attemptMsMax({ suspectMs, drainMs, electionMs }: Timeouts): number {
-  return suspectMs + drainMs + electionMs;
+  return suspectMs + drainMs + CLOSE_MS_MAX + electionMs;
 }
 
 interface HandoverHost {
@@ -25,6 +27,8 @@ interface HandoverHost {
   readonly standbys: StandbyList;
   /** Resolves when the leadership has ended. */
   readonly ended: Future<void>;
+  /** See `JournalGate.close`. */
+  readonly closeJournals: () => Coroutine<Ballot | undefined>;
 }
 
 export class Handover {
@@ -71,10 +75,11 @@ export class Handover {
     const { epoch, sequencer, standbys, ended, timeouts } = this.#host;
     this.#holdsOperations = true;
     yield* wait(gather(epoch.timers, [sequencer.idle], timeouts.drainMs, () => false));
+    const journalsClosedAt = yield* this.#host.closeJournals();
     if (!epoch.leading.active()) return undefined;
     const asked = new Future<string | undefined>();
     asked.whenDone((address) => (this.#successor = address));
-    standbys.handOver(asked);
+    standbys.handOver(asked, journalsClosedAt);
     // As in Raft, the successor has one election timeout.
     yield* wait(gather(epoch.timers, [ended], timeouts.electionMs, () => false));
     asked.resolve(undefined); // no standby is asked from now on

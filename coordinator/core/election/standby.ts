@@ -15,7 +15,7 @@ import type { CertificateReport } from "../../../shared/model/certificates.ts";
 import { type ClusterState, decodeState } from "../../../shared/model/cluster-state.ts";
 import { type Coroutine, sleep, wait } from "../coroutine.ts";
 import type { FollowAnswer } from "../../../shared/protocol/client-messages.ts";
-import { type ClusterId, compare, type OwnerId, ZERO } from "../../../shared/model/record.ts";
+import { type Ballot, type ClusterId, compare, type OwnerId, ZERO } from "../../../shared/model/record.ts";
 import { PROTOCOL_VERSIONS, refusalIfTooOld } from "../../../shared/protocol/version.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import type { Links } from "../replicas/links.ts";
@@ -86,6 +86,8 @@ export class Standby {
   /** Increases with every start, and only the latest run continues. */
   #generation = 0;
   #newest: AcceptedState | undefined;
+  /** From the leader's last answer. */
+  #journalsClosedAt: Ballot | undefined;
   /** The address of the leader that it followed last. */
   #lastLeader: string | undefined;
   /** When it recently gave up on silent leaders. */
@@ -154,6 +156,7 @@ export class Standby {
       newest: this.#newest,
       prevote: reason !== "handed over" && reason !== "own",
       leaderIsSuspect: reason === "suspect",
+      journalsClosedAt: reason === "handed over" ? this.#journalsClosedAt : undefined,
     });
   }
 
@@ -229,7 +232,7 @@ export class Standby {
   }
 
   /** Returns whether the leader asks this standby to take over. */
-  #applyFollowAnswer({ leader, epoch, ballot, state, http, takeover }: FollowAnswer): boolean {
+  #applyFollowAnswer({ leader, epoch, ballot, state, http, takeover, journalsClosedAt }: FollowAnswer): boolean {
     if (epoch > this.#epochSeen || http !== undefined)
       this.#host.following({ address: leader, epoch, ...(http !== undefined && { http }) });
     this.sawEpoch(epoch);
@@ -238,6 +241,7 @@ export class Standby {
       this.#host.voters.local.follow(this.#newest);
       this.#host.newState(this.#newest.state);
     }
+    this.#journalsClosedAt = journalsClosedAt;
     return takeover === true;
   }
 }

@@ -134,6 +134,33 @@ export class LeaderFaults {
     else this.#world.request({ op: "stepdown" }, () => undefined, leader.process.name);
   }
 
+  /** The leader hands over while its last writes reach only some nodes. */
+  handOverHalfWritten(): void {
+    const { leader, nodes, network } = this.#world;
+    if (!leader) return;
+    for (const node of nodes.keys()) if (chance(this.#random, 0.5)) network.block(leader.process.name, node);
+    this.#world.trace(`${leader.process.name} reaches only some nodes, and hands over`);
+    this.handOver();
+    this.#undo(between(this.#random, 100, 1_500), () => network.heal());
+  }
+
+  /** The standby that is asked to take over stalls, so that the leader may resume first. */
+  stallSuccessor(): void {
+    const { network, coordinators } = this.#world;
+    network.intercept = ({ to, message }) => {
+      if (message["takeover"] !== true) return undefined;
+      const successor = coordinators.get(to)?.process;
+      network.intercept = undefined;
+      this.#undo(0, () => {
+        this.#world.trace(`successor ${to} stalls`);
+        successor?.pause();
+      });
+      this.#undo(between(this.#random, 500, 2_500), () => successor?.resume());
+      return undefined;
+    };
+    this.handOver();
+  }
+
   /** The leader restarts without a handover. Its last answers arrive. */
   stop(leader = this.#world.leader): void {
     const world = this.#world;

@@ -3,6 +3,7 @@ import { ADDRESS_SCRIPTS } from "./addresses.ts";
 import { ALONE_SCRIPTS } from "./alone.ts";
 import { APPLICATION_SCRIPTS } from "./applications.ts";
 import { CLIENT_LIBRARY_SCRIPTS } from "./client-library.ts";
+import { CLOSED_JOURNAL_SCRIPTS } from "./closed-journals.ts";
 import { COLLECTION_SCRIPTS } from "./collections.ts";
 import { LIVE_LIST_SCRIPTS } from "./live-lists.ts";
 import { STREAM_SCRIPTS } from "./streams.ts";
@@ -62,6 +63,7 @@ export const SCRIPTS: Scripts = {
   ...TRANSACTION_SCRIPTS,
   ...RANGE_SCRIPTS,
   ...RECOVERY_SCRIPTS,
+  ...CLOSED_JOURNAL_SCRIPTS,
   ...WATCH_SCRIPTS,
   ...LISTING_SCRIPTS,
   ...NARROW_LINK_SCRIPTS,

@@ -4,19 +4,23 @@ import type { Passing } from "../world/network.ts";
 import { A, B, C, FIRST, resultOf, type ScriptedCluster, type Scripts, SECOND, step, writes } from "./script.ts";
 
 const D = "127.0.0.1:5004";
-const [SEAT, TICKET] = ["show~seat", "show~ticket"];
-const TAKE_SEAT = { op: "put", key: SEAT, value: "bob", ifAbsent: true, timeoutMs: 30_000 };
+export const [SEAT, TICKET] = ["show~seat", "show~ticket"];
+export const TAKE_SEAT = { op: "put", key: SEAT, value: "bob", ifAbsent: true, timeoutMs: 30_000 };
 
-function listsJournals({ message }: Passing): boolean {
+export function listsJournals({ message }: Passing): boolean {
   return JSON.stringify(message["ops"] ?? []).includes(`"prefix":"${JOURNAL_PREFIX}"`);
 }
 
-/** Ann takes the seat if it is free, and gets a ticket. That reaches only the journal of A. */
-function bookOnA(cluster: ScriptedCluster): void {
-  cluster.drop(writes({ from: FIRST, to: [B, C] }));
+/**
+ * Ann takes the seat if it is free, and gets a ticket. That reaches only the journal of A.
+ * @returns a function that lets writes reach the other nodes again
+ */
+export function bookOnA(cluster: ScriptedCluster): () => void {
+  const heal = cluster.drop(writes({ from: FIRST, to: [B, C] }));
   const changes = [SEAT, TICKET].map((key) => ({ op: "put", key, value: "ann" }));
   cluster.send({ op: "atomic", checks: [{ key: SEAT, version: null }], changes });
   cluster.world.runFor(100);
+  return heal;
 }
 
 export const RECOVERY_SCRIPTS: Scripts = {

@@ -29,6 +29,8 @@ interface Setup {
   readonly readCache?: boolean;
   /** Whether it is an embedded store (C18), with one member. */
   readonly alone?: boolean;
+  /** Whether an etcd elects the leader. Default: false. */
+  readonly etcd?: boolean;
   /** Of every coordinator. Default: that of the program. */
   readonly electionTimeoutMs?: number;
   /** The grace period of tombstones. */
@@ -83,6 +85,7 @@ export class ScriptedCluster {
       readCache,
       maintenance,
       alone,
+      etcd: setup.etcd === true,
       electionTimeoutMs: () => setup.electionTimeoutMs,
     });
     this.world.disks.canBeCopied = true;
