@@ -29,7 +29,7 @@ export type Pem = any; // oxlint-disable-line typescript/no-explicit-any
 export interface ConnectOptions {
   /**
    * The default timeout of each operation, in ms. 1 to 60,000. Without it, an operation has 2 s, and
-   * up to 10 s while a new leader takes over.
+   * up to 10 s while any process of the cluster answers.
    */
   readonly timeoutMs?: number | undefined;
   /**

@@ -1,11 +1,12 @@
 // Scripted scenarios for the rules with which the client library hides a failover.
 import type { KvClient } from "../../../shared/client/client.ts";
+import { constantId } from "../mutants/thresholds.ts";
 import { sleep } from "../workloads/application.ts";
 import { libraryClient } from "../workloads/library-client.ts";
 import { Process } from "../world/process.ts";
 import type { World } from "../world/world.ts";
 import { outcomeOf, withClient } from "./client-library.ts";
-import { A, B, C, FIRST, KEY, type ScriptedCluster, type Scripts, SECOND } from "./script.ts";
+import { A, B, C, FIRST, KEY, type ScriptedCluster, type Scripts, SECOND, writes } from "./script.ts";
 
 export const APPLICATION = "application";
 
@@ -82,10 +83,24 @@ export const FAILOVER_SCRIPTS: Scripts = {
       withDefaults(cluster, (kv) => {
         delayTakeover(cluster, 4_000);
         secludeLeader(cluster.world);
-        return outcome(kv.put(KEY, "new"));
+        return Promise.all([kv.put(KEY, "new"), kv.scanPage({ prefix: "orders~" })].map(outcome));
       }),
-    withRule: "ok",
-    withoutRule: "unknown",
+    withRule: ["ok", "ok"],
+    withoutRule: ["ok", "failed"],
+  },
+
+  // Another client's put takes the leader's whole capacity.
+  "C22-overloaded": {
+    thresholds: { [constantId("shared/limits.ts", "IN_FLIGHT_MAX")]: 1 },
+    run: (cluster) =>
+      withDefaults(cluster, async (kv) => {
+        cluster.drop(writes({ key: "other" }));
+        cluster.send({ op: "put", key: "other", value: "slow", timeoutMs: 30_000 });
+        await sleep(50);
+        return (await secondsToFail(kv.put(KEY, "new"))) === 2 ? "gives up" : "retries";
+      }),
+    withRule: "gives up",
+    withoutRule: "retries",
   },
 
   // Only the standby is alive.

@@ -87,7 +87,10 @@ export class RetryLoop {
       const after = session.latest.version;
       try {
         const timeoutMs = Math.max(1, remainingMs(this.#operation));
-        return await session.call(fitted(this.#attempts.message, session.hello), undefined, { timeoutMs, signal });
+        const message = fitted(this.#attempts.message, session.hello);
+        const answer = await session.call(message, undefined, { timeoutMs, signal });
+        this.#context.finder.takeover.outageEnded();
+        return answer;
       } catch (error) {
         if (!(error instanceof KvError)) throw error;
         failure = { session, after, error };
@@ -157,7 +160,9 @@ export class RetryLoop {
       const turn = scans.reenter(this.#operation) ?? pause(this.#operation, backoffMs(++this.#refusedScans));
       return this.#check(await turn, error);
     }
-    const isUnanswered = error.outcome === "unknown" && "op" in error.details;
+    const isFromLeader = !("op" in error.details);
+    if (isFromLeader && error.code === "OVERLOADED" && !error.details["late"]) finder.takeover.leaderOverloaded();
+    const isUnanswered = error.outcome === "unknown" && !isFromLeader;
     if (this.#operation.postpone?.() && isUnanswered) this.#attempts.resetCount();
     const awaitsStandby = this.#operation.graceMs !== undefined && finder.takeover.isCutOff;
     const decision = this.#attempts.failed(error, after, awaitsStandby);
@@ -168,8 +173,8 @@ export class RetryLoop {
     const delayMs = isFirstMove ? 0 : backoffMs(decision.times);
     if (delayMs >= remainingMs(this.#operation)) throw this.#attempts.finalError(error);
     // Requests that were in flight when a leader died add no load, so they cost no budget.
-    if (decision.kind === "retry" && error.outcome === "failed" && !budget.spend())
-      throw this.#attempts.finalError(error);
+    const addsLoad = error.outcome === "failed" || (isFromLeader && error.code === "TIMEOUT");
+    if (decision.kind === "retry" && addsLoad && !budget.spend()) throw this.#attempts.finalError(error);
     const node = awaitedNode(error);
     if (node !== undefined) finder.onNodeAwaited?.(node);
     this.#check(await pause(this.#operation, delayMs), error);
