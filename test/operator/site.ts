@@ -97,7 +97,12 @@ export class Site implements AsyncDisposable {
       ...node.mock.calls.flatMap(([event]) => (event.type === "lines" ? event.lines : [])),
     ];
     for (const spy of [leader, node]) spy.mockRestore();
-    return requests.map(({ op }) => String(op)).filter((op) => !UPKEEP.test(op));
+    // The first hello of a connection has a `clientId`. Later ones only ask for the members.
+    const isRefresh = (request: object): boolean => "versions" in request && !("clientId" in request);
+    return requests
+      .filter((request) => !isRefresh(request))
+      .map(({ op }) => String(op))
+      .filter((op) => !UPKEEP.test(op));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

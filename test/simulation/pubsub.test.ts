@@ -90,7 +90,11 @@ test("an idle port sends two pings a second, and a burst of messages shares line
     const sent: unknown[] = [];
     cluster.world.network.intercept = ({ from, message }) => void (from === NEAR && sent.push(message["op"]));
     await sleep(10_000);
-    expect(sent.splice(0)).toEqual(Array.from({ length: 20 }, () => "ping"));
+    const askedForMembers = ["hello", "hello"];
+    expect(sent.splice(0).map(String).toSorted()).toEqual([
+      ...askedForMembers,
+      ...Array.from({ length: 20 }, () => "ping"),
+    ]);
     await Promise.all(Array.from({ length: 128 }, () => near.publish("room:1")));
     expect(sent.filter((op) => op === "publish")).toHaveLength(2);
   });
