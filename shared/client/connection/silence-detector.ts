@@ -16,15 +16,24 @@ export class SilenceDetector {
   readonly #timer: NodeJS.Timeout;
   readonly #current: () => Session | null;
   readonly #onSilence: (session: Session, silentMs: number) => void;
+  readonly #onProgress: () => void;
   #session: Session | null = null;
   #chunksReceived = 0;
   #firstDeadlineAtMs = Infinity;
   #silentPolls = 0;
 
-  /** @param onSilence Called once a second while the leader is silent, and while a call is stuck. */
-  constructor(current: () => Session | null, onSilence: (session: Session, silentMs: number) => void) {
+  /**
+   * @param onSilence Called once a second while the leader is silent, and while a call is stuck.
+   * @param onProgress Called while a call nears its deadline, and the leader answers others.
+   */
+  constructor(
+    current: () => Session | null,
+    onSilence: (session: Session, silentMs: number) => void,
+    onProgress: () => void,
+  ) {
     this.#current = current;
     this.#onSilence = onSilence;
+    this.#onProgress = onProgress;
     this.#timer = setInterval(() => this.#poll(), POLL_INTERVAL_MS).unref();
   }
 
@@ -41,9 +50,11 @@ export class SilenceDetector {
   /** A leader that is cut off from its nodes is not silent: it answers pings, for example. */
   #reportStuckCall(session: Session | null): void {
     const deadlineAtMs = session?.firstDeadlineAtMs ?? Infinity;
-    const isStuck = deadlineAtMs === this.#firstDeadlineAtMs && deadlineAtMs - monotonicMs() < STUCK_LEFT_MS;
+    const isStuck = deadlineAtMs === this.#firstDeadlineAtMs;
     this.#firstDeadlineAtMs = deadlineAtMs;
-    if (session !== null && isStuck) this.#onSilence(session, this.#silentPolls * POLL_INTERVAL_MS);
+    if (session === null || deadlineAtMs - monotonicMs() >= STUCK_LEFT_MS) return;
+    if (this.#silentPolls === 0) this.#onProgress();
+    if (isStuck) this.#onSilence(session, this.#silentPolls * POLL_INTERVAL_MS);
   }
 
   #reportSilence(session: Session | null): void {
