@@ -8,6 +8,7 @@
 import type {
   AnswerTo,
   CoordinatorMessage,
+  StatusAnswer,
   TopologyChange,
   WatchedChange,
 } from "../../shared/protocol/client-messages.ts";
@@ -70,6 +71,8 @@ export interface OptionSpec {
   readonly name: string;
   /** The name of its value in the help. Undefined for an option without a value. */
   readonly value?: string;
+  /** Makes the value optional: this is what the bare option means. */
+  readonly implied?: string;
   readonly help: string;
   /** Name of an argument that must not be given together with this option. */
   readonly insteadOf?: string;
@@ -336,6 +339,8 @@ export interface ShellContext {
    * @param started Printed when the operation begins.
    */
   follow(change: TopologyChange, started: readonly string[]): Promise<FollowResult>;
+  /** Returns the status as soon as any one process may stop. @throws KvError */
+  waitUntilStoppable(seconds: number): Promise<StatusAnswer>;
   /** Delivers the current keys with this prefix, then their changes, until the user stops it. */
   watch(prefix: string, changed: (change: WatchedChange) => void): Promise<void>;
   /** Reads from the node that the shell is switched to. Null if the node has no value. */
@@ -394,9 +399,7 @@ const USAGE_CHARS_MAX = 72;
 /** For example `get <key> [one|quorum|all] [--raw]`. */
 export function usageLine(command: CommandSpec): string {
   const words = command.args.map(argumentText);
-  const options = (command.options ?? []).map((option) => {
-    return option.value === undefined ? `[--${option.name}]` : `[--${option.name} <${option.value}>]`;
-  });
+  const options = (command.options ?? []).map((option) => `[${optionText(option)}]`);
   const line = [command.name, ...words, ...options].join(" ");
   return line.length <= USAGE_CHARS_MAX ? line : [command.name, ...words, "[options]"].join(" ");
 }
@@ -437,6 +440,7 @@ export function commandHelpLines(command: CommandSpec, style: Style): string[] {
   ];
 }
 
-export function optionText({ name, value }: Pick<OptionSpec, "name" | "value">): string {
+export function optionText({ name, value, implied }: Pick<OptionSpec, "name" | "value" | "implied">): string {
+  if (implied !== undefined) return `--${name} [${value}]`;
   return value === undefined ? `--${name}` : `--${name} <${value}>`;
 }

@@ -1,5 +1,5 @@
 // Decides whether a node is still catching up since it has connected. Heartbeats tell the node, whose
-// readiness probe waits for that.
+// readiness probe waits for that, and so does `status --wait`.
 //
 // A node has caught up when no operation still gives it slots, and each of its slots has been
 // without a hint (hints.ts) once. Under steady writes, there may never be a moment at which all are.
@@ -17,9 +17,11 @@ interface Progress {
   slot: number;
 }
 
+/** Heartbeats and `status` share it, so that they give one verdict. A peer ends with its epoch. */
+const progressOf = new WeakMap<Peer, Progress>();
+
 export class CatchingUp {
   readonly #epoch: Epoch;
-  readonly #progress = new WeakMap<Peer, Progress>();
 
   constructor(epoch: Epoch) {
     this.#epoch = epoch;
@@ -30,12 +32,12 @@ export class CatchingUp {
     const peer = this.#epoch.peers.get(id as NodeId);
     if (!peer) return false;
     if (!peer.up || this.#awaitsSlots(peer)) {
-      this.#progress.delete(peer);
+      progressOf.delete(peer);
       return true;
     }
-    const known = this.#progress.get(peer);
+    const known = progressOf.get(peer);
     const progress = known?.handshakes === peer.handshakes ? known : { handshakes: peer.handshakes, slot: 0 };
-    this.#progress.set(peer, progress);
+    progressOf.set(peer, progress);
     while (progress.slot < SLOTS && this.#isInSync(peer, progress.slot)) progress.slot++;
     return progress.slot < SLOTS;
   }

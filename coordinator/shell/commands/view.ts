@@ -13,7 +13,7 @@ import type {
   StatusAnswer,
 } from "../../../shared/protocol/client-messages.ts";
 import type { CommandSpec, ShellContext } from "../command.ts";
-import { withoutId } from "../parse.ts";
+import { numberOption, withoutId } from "../parse.ts";
 import {
   callerText,
   keysText,
@@ -74,14 +74,31 @@ export const STATS: CommandSpec = {
   run: view("stats", statsLines),
 };
 
+const WAIT_SECONDS = { min: 1, max: 86_400, implied: 600 };
+
 export const STATUS: CommandSpec = {
   name: "status",
   group: "inspect",
   args: [{ name: "id", kind: "node", optional: true }],
   help: "overview of the cluster, or of one node",
-  details: ["`status 2` means the second row of `nodes`, unless a node has that id."],
-  examples: ["status", "status A", "status 2"],
+  options: [
+    {
+      name: "wait",
+      value: "seconds",
+      implied: String(WAIT_SECONDS.implied),
+      insteadOf: "id",
+      help: `wait until any one process may stop (default: ${WAIT_SECONDS.implied})`,
+    },
+  ],
+  details: [
+    "`status 2` means the second row of `nodes`, unless a node has that id.",
+    `--wait takes ${WAIT_SECONDS.min} to ${WAIT_SECONDS.max} seconds, and exits with status 3 at that limit.`,
+  ],
+  examples: ["status", "status A", "status 2", "status --wait 60"],
   run: async (context, args) => {
+    const seconds = numberOption(args, "wait", WAIT_SECONDS);
+    if (seconds !== undefined)
+      return { lines: ["Any one process may stop now."], json: withoutId(await context.waitUntilStoppable(seconds)) };
     const answer = await context.call<"status">({ op: "status" });
     const id = args.words["id"] ?? (context.connection.kind === "node" ? context.connection.name : undefined);
     if (id === undefined) {

@@ -32,7 +32,8 @@ token add shop | token add shop reports --read-only | token add missing | token 
 app remove billing --delete-keys --yes | app remove missing
 consistency | consistency all | consistency never | consistency quorum
 addnode A | addnode B 127.0.0.1:port --weight 2 | removenode Z --force | setreplica 0 | setreplica many | plan nothing
-stepdown | recover | recover --unsafe | cancel 999 | ops --pace 20 | switch Z | logs A --lines 1 | status Z | clear | nonsense`;
+stepdown | recover | recover --unsafe | cancel 999 | ops --pace 20 | switch Z | logs A --lines 1 | status Z | clear | nonsense
+status --wait 1`;
 
 /** The stored definition of a collection, which the shell cannot prepare. */
 const DEFINITION = JSON.stringify({

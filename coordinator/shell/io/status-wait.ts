@@ -1,0 +1,85 @@
+// Polls the cluster for `status --wait`, through restarts and failovers, until ../stop-check.ts
+// says that any one process may stop.
+
+import { setTimeout as sleep } from "node:timers/promises";
+import { isRetryable } from "../../../shared/client/requests/retries/retry-transient.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { monotonicMs } from "../../../shared/process/clock.ts";
+import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
+import { STEADY_MS, StopCheck, type Verdict } from "../stop-check.ts";
+import { escaped } from "../text.ts";
+import type { CoordinatorConnection } from "./connection.ts";
+import type { ShellOptions } from "./options.ts";
+
+const POLL_MS = 250;
+/** A poll gets this long even at the limit, so that it can name a process that hangs. */
+const POLL_MS_MIN = 2 * STEADY_MS;
+
+interface WaitOptions extends Pick<ShellOptions, "connect"> {
+  readonly connection: CoordinatorConnection;
+  /** Aborts when the command has ended, or was interrupted. */
+  readonly signal: AbortSignal;
+  readonly progress: (text: string) => void;
+}
+
+type Poll = Verdict & { readonly answer?: StatusAnswer };
+
+const NO_ANSWER: Poll = { mayStop: false, obstacles: ["no leader answers"] };
+
+/** @throws KvError TIMEOUT if there is still an obstacle after this time */
+export async function waitUntilStoppable(seconds: number, options: WaitOptions): Promise<StatusAnswer> {
+  const deadlineAtMs = monotonicMs() + seconds * 1_000;
+  const check = new StopCheck();
+  for (;;) {
+    const polled = await within(Math.max(deadlineAtMs - monotonicMs(), POLL_MS_MIN), poll(check, options));
+    const { mayStop, obstacles, answer } = polled;
+    if (mayStop && answer) return answer;
+    if (obstacles.length > 0) {
+      if (polled === NO_ANSWER || monotonicMs() >= deadlineAtMs) throw timedOut(seconds, obstacles);
+      options.progress(`Waiting: ${escaped(summary(obstacles))}`);
+    }
+    await sleep(POLL_MS, undefined, { signal: options.signal });
+  }
+}
+
+async function within(limitMs: number, polling: Promise<Poll>): Promise<Poll> {
+  const over = new AbortController();
+  try {
+    return await Promise.race([polling, sleep(limitMs, NO_ANSWER, { signal: over.signal })]);
+  } finally {
+    over.abort();
+  }
+}
+
+async function poll(check: StopCheck, { connection, connect, signal }: WaitOptions): Promise<Poll> {
+  let answer: StatusAnswer;
+  try {
+    answer = await connection.call<"status">({ op: "status" }, { signal });
+  } catch (error) {
+    if (error instanceof KvError && error.code === "NO_CLUSTER") return check.blocked(["there is no node yet"]);
+    if (isRetryable(error)) return check.blocked([error.message]);
+    throw error;
+  }
+  const answeredAtMs = monotonicMs();
+  const confirmed = await Promise.all(answer.standbys.map((address) => standsBy(address, answer, connect)));
+  return { ...check.judge(answer, confirmed.includes(true), answeredAtMs), answer };
+}
+
+async function standsBy(address: string, { leader }: StatusAnswer, connect: WaitOptions["connect"]): Promise<boolean> {
+  try {
+    await using session = await connect(address);
+    return session.hello.role === "standby" && session.hello.leader === leader?.address;
+  } catch (error) {
+    if (error instanceof KvError) return false;
+    throw error;
+  }
+}
+
+function summary([first = "", ...others]: readonly string[]): string {
+  return others.length === 0 ? first : `${first} (and ${others.length} more)`;
+}
+
+function timedOut(seconds: number, obstacles: readonly string[]): KvError {
+  const text = `after ${seconds} s, ${summary(obstacles)}; stop nothing, and see \`status\``;
+  return new KvError("TIMEOUT", text, { obstacles });
+}

@@ -1,0 +1,88 @@
+// Decides from a series of status answers whether any one process may stop, for `status --wait`.
+//
+// A leader calls a process healthy until a timeout has passed, so its word is not enough. A node
+// must have answered this very `status`, and a standby must have answered the shell. A process also
+// answers for a moment after SIGTERM, so all that has to hold for a while, under one leader.
+
+import { KvError } from "../../shared/errors.ts";
+import type { NodeStatus, StatusAnswer } from "../../shared/protocol/client-messages.ts";
+import { countOf } from "./text.ts";
+
+export const STEADY_MS = 2_000;
+/** The fewest copies or voters that keep a majority without one of them. */
+const REDUNDANT_MIN = 3;
+
+export interface Verdict {
+  readonly mayStop: boolean;
+  /** What to wait for. Empty if only time has to pass. */
+  readonly obstacles: readonly string[];
+}
+
+export class StopCheck {
+  /** Since when all processes have answered. */
+  #steady: { readonly epoch: number; readonly sinceMs: number } | undefined;
+
+  /**
+   * @param hasStandby Whether one of the answer's standbys has just confirmed its role.
+   * @throws KvError if no wait can help
+   */
+  judge(answer: StatusAnswer, hasStandby: boolean, nowMs: number): Verdict {
+    if (answer.role !== "leader") return this.blocked(["there is no leader"]);
+    checkCopies(answer);
+    const obstacles = [...(hasStandby ? [] : [missingStandby(answer)]), ...clusterObstacles(answer)];
+    if (obstacles.length > 0) return this.blocked(obstacles);
+    if (this.#steady?.epoch !== answer.epoch) this.#steady = { epoch: answer.epoch, sinceMs: nowMs };
+    const steadyMs = nowMs - this.#steady.sinceMs;
+    const behind = answer.nodes.filter((node) => isCatchingUp(node, steadyMs));
+    return { mayStop: behind.length === 0 && steadyMs >= STEADY_MS, obstacles: behind.map(catchUpText) };
+  }
+
+  blocked(obstacles: readonly string[]): Verdict {
+    this.#steady = undefined;
+    return { mayStop: false, obstacles };
+  }
+}
+
+function checkCopies({ rf }: StatusAnswer): void {
+  if (rf >= REDUNDANT_MIN) return;
+  const copies = rf === 1 ? "1 copy" : `${rf} copies`;
+  throw new KvError("NO_QUORUM", `with ${copies}, no node may stop; use three nodes and \`setreplica 3\``);
+}
+
+function missingStandby({ standbys: [address] }: StatusAnswer): string {
+  return address === undefined ? "there is no standby" : `standby ${address} does not answer`;
+}
+
+function clusterObstacles({ nodes, operations, voters, stateAt, slotsByLiveCopies }: StatusAnswer): string[] {
+  const causes = [
+    ...nodes.flatMap((node) => nodeObstacle(node) ?? []),
+    ...operations.filter(({ endedAgoMs }) => endedAgoMs === undefined).map(({ command }) => `${command} has not ended`),
+  ];
+  // The checks below would only repeat these.
+  if (causes.length > 0) return causes;
+  const thin = slotsByLiveCopies.slice(0, REDUNDANT_MIN).reduce((sum, slots) => sum + slots, 0);
+  if (thin > 0) return [`there are fewer than three copies of ${countOf(thin, "slot")}`];
+  if (stateAt) return stateAt.answers ? [] : ["etcd is unavailable"];
+  if (voters.length < REDUNDANT_MIN) return ["there are fewer than three voters"];
+  return voters.filter(({ answers }) => !answers).map(({ id }) => `voter ${id} does not answer`);
+}
+
+function nodeObstacle({ id, state, keys, diskFull, damage }: NodeStatus): string | undefined {
+  if (damage !== undefined) return `node ${id} is damaged`;
+  if (keys === null) return `node ${id} does not answer`;
+  if (state !== "up") return `node ${id} is ${state}`;
+  return diskFull ? `the disk of node ${id} is full` : undefined;
+}
+
+/**
+ * A leader of 0.9.0 gives no verdict. Under steady writes, no poll may find all its nodes in sync,
+ * so it is enough that each was in sync at some moment since all processes answer.
+ */
+function isCatchingUp({ catchingUp, behindMs }: NodeStatus, steadyMs: number): boolean {
+  // The margin is for an answer that was slow to arrive.
+  return catchingUp ?? (behindMs !== null && behindMs >= steadyMs - STEADY_MS);
+}
+
+function catchUpText({ id, missed, unchecked }: NodeStatus): string {
+  return `node ${id} is catching up on ${countOf(missed + unchecked, "slot")}`;
+}

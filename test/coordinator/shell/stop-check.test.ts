@@ -1,0 +1,85 @@
+import { expect, test } from "vitest";
+import { STEADY_MS, StopCheck } from "../../../coordinator/shell/stop-check.ts";
+import { KvError } from "../../../shared/errors.ts";
+import type { NodeStatus, StatusAnswer } from "../../../shared/protocol/client-messages.ts";
+import type { OperationStatus } from "../../../shared/protocol/rebalance-messages.ts";
+import { FakeCluster } from "./fake-cluster.ts";
+import { runWords } from "./run-shell.ts";
+
+function threeNodes(): FakeCluster {
+  const cluster = new FakeCluster();
+  for (const [index, id] of ["A", "B", "C"].entries()) cluster.addNode(id, `127.0.0.1:${5001 + index}`);
+  return cluster;
+}
+
+const HEALTHY: StatusAnswer = { ...threeNodes().status(), standbys: ["127.0.0.1:7402"] };
+
+function withA(facts: Partial<NodeStatus>): StatusAnswer {
+  return { ...HEALTHY, nodes: HEALTHY.nodes.map((node) => (node.id === "A" ? { ...node, ...facts } : node)) };
+}
+
+/** The verdict after each answer. They are `STEADY_MS` apart. */
+function mayStop(...answers: StatusAnswer[]): boolean[] {
+  const check = new StopCheck();
+  return answers.map((answer, index) => check.judge(answer, true, index * STEADY_MS).mayStop);
+}
+
+test.each<[string, Partial<StatusAnswer>]>([
+  ["there is no leader", { role: "waiting", rf: 0 }],
+  ["node A does not answer", withA({ keys: null })],
+  ["node A is joining", withA({ state: "joining" })],
+  ["node A is damaged", withA({ damage: "a page" })],
+  ["the disk of node A is full", withA({ diskFull: true })],
+  ["setreplica 3 has not ended", { operations: [{ command: "setreplica 3" } as OperationStatus] }],
+  ["there are fewer than three copies of 1 slot", { slotsByLiveCopies: [0, 0, 1, 63] }],
+  ["there are fewer than three voters", { voters: HEALTHY.voters.slice(2) }],
+  ["voter D does not answer", { voters: [...HEALTHY.voters, { id: "D", address: "d:1", answers: false }] }],
+  ["etcd is unavailable", { voters: [], stateAt: { place: "etcd", answers: false } }],
+])("the wait begins again if %s", (obstacle, facts) => {
+  const answer = { ...HEALTHY, ...facts };
+  expect(new StopCheck().judge(answer, true, 0).obstacles).toEqual([obstacle]);
+  expect(mayStop(HEALTHY, answer, HEALTHY, HEALTHY)).toEqual([false, false, false, true]);
+});
+
+test("the wait begins again under a new leader", () => {
+  const next = { ...HEALTHY, epoch: HEALTHY.epoch + 1 };
+  expect(mayStop(HEALTHY, next, next)).toEqual([false, false, true]);
+});
+
+test("with etcd, a cluster needs no voters", () => {
+  const answer = { ...HEALTHY, voters: [], stateAt: { place: "etcd", answers: true } };
+  expect(mayStop(answer, answer)).toEqual([false, true]);
+});
+
+test("the leader's verdict decides about a node that is always a little behind", () => {
+  const answers = [true, true, false].map((catchingUp) => withA({ catchingUp, behindMs: 60_000 }));
+  expect(mayStop(...answers)).toEqual([false, false, true]);
+});
+
+test("without that verdict, a node must have been in sync during the wait", () => {
+  const answers = [0, STEADY_MS, 2 * STEADY_MS, 50].map((behindMs) => withA({ behindMs }));
+  expect(mayStop(...answers)).toEqual([false, false, false, true]);
+});
+
+test.each(["--wait 0", "--wait 86401", "--wait 1.5", "--wait -1", "--wait 5m", "--wait=", "--wait A", "A --wait"])(
+  "status %s is refused before any request",
+  async (words) => {
+    const cluster = threeNodes();
+    expect(await runWords(["status", ...words.split(" ")], { cluster })).toMatchObject({ status: 2 });
+    expect(cluster.received).toEqual([]);
+  },
+);
+
+test("at its limit, the command names what is missing", async () => {
+  expect(await runWords(["status", "--wait", "1"], { cluster: threeNodes() })).toEqual({
+    status: 3,
+    output: "",
+    errors: expect.stringContaining("Error: after 1 s, there is no standby; stop nothing, and see `status`\n"),
+  });
+});
+
+test("a wrong token ends the wait, whose seconds may be left out before another option", async () => {
+  const connect = (): Promise<never> => Promise.reject(new KvError("UNAUTHORIZED", "wrong token"));
+  const { output } = await runWords(["status", "--wait", "--json"], { connect });
+  expect(JSON.parse(output)).toMatchObject({ code: "UNAUTHORIZED" });
+});
