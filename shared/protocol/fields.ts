@@ -18,6 +18,12 @@ import { textOf } from "../model/value.ts";
 
 export type Fields = Readonly<Record<string, unknown>>;
 
+/** The fields of every successful answer to a client. */
+export interface Ok {
+  readonly id: number;
+  readonly status: "ok";
+}
+
 /** For building a message step by step, which is faster than spreading objects. */
 export type Mutable<T> = { -readonly [Name in keyof T]: T[Name] };
 

@@ -1,11 +1,7 @@
 // The answers of `repair`, which compares the replicas, and of `verify`, which scrubs their tables.
 
 import type { NodeId } from "../model/record.ts";
-
-interface Ok {
-  readonly id: number;
-  readonly status: "ok";
-}
+import type { Ok } from "./fields.ts";
 
 export interface RepairProgress {
   readonly slotsTotal: number;

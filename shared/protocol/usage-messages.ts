@@ -5,11 +5,7 @@
 // application whose prefix it has, whichever token wrote it. Rates cover the last minute.
 
 import { compareKeys } from "../model/record.ts";
-
-interface Ok {
-  readonly id: number;
-  readonly status: "ok";
-}
+import type { Ok } from "./fields.ts";
 
 export interface Size {
   readonly keys: number;

@@ -1,11 +1,7 @@
 // The answers to the operations on applications and their tokens. operations.ts has the requests.
 
 import type { Application } from "../../model/applications.ts";
-
-interface Ok {
-  readonly id: number;
-  readonly status: "ok";
-}
+import type { Ok } from "../fields.ts";
 
 interface AppFields extends Pick<Application, "prefix" | "hidden"> {
   readonly app: string;
