@@ -52,11 +52,10 @@ export function keyCountOf(held: Iterable<SlotDigest>): number {
  * Asks for all slots, group by group, and for the parts of large ones. A node that does not answer
  * is not asked again.
  * @param holders The nodes to ask for each slot.
- * @param pacer Undefined if a client is waiting for the result: then there are no pauses.
  */
 export function* refreshDigests(
   epoch: Epoch,
-  { holders, pacer }: { readonly holders: ReadonlyMap<number, readonly Holder[]>; readonly pacer: Pacer | undefined },
+  { holders, pacer }: { readonly holders: ReadonlyMap<number, readonly Holder[]>; readonly pacer: Pacer },
 ): Coroutine<void> {
   const slots = [...holders.keys()];
   const silent = new Set<NodeId>();
@@ -67,8 +66,8 @@ export function* refreshDigests(
     start += group.length;
     const asked = [...byHolder(group, holders)].filter(([node]) => !silent.has(node));
     const ask = (): Coroutine<number[]> => askGroup(epoch, asked, { silent, large });
-    const keys = yield* pacer ? pacer.run(ask) : ask();
-    size = nextGroupSize(group.length, Math.max(0, ...keys) / GROUP_KEYS[pacer?.yields === true ? "active" : "idle"]);
+    const keys = yield* pacer.run(ask);
+    size = nextGroupSize(group.length, Math.max(0, ...keys) / GROUP_KEYS[pacer.yields ? "active" : "idle"]);
   }
   for (const slot of large) {
     const answering = (holders.get(slot) ?? []).filter(({ node }) => !silent.has(node));

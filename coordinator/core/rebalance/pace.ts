@@ -12,14 +12,20 @@ import { type Coroutine, Future, wait } from "../coroutine.ts";
 import type { Peers } from "../replicas/peers.ts";
 import { pauseAfter, type Throttle } from "../sequencer/throttle.ts";
 
+/** No client waits for background work, so a busy node gets more time than usual. */
+const BACKGROUND_TIMEOUT_MS = 5_000;
+
 /** Runs the steps of some work. */
 export interface Pacer {
   /** Whether it leaves time to clients now. Its steps should then be smaller. */
   readonly yields: boolean;
+  /** How long a step may wait for a node, if that is longer than usual. */
+  readonly timeoutMs?: number;
   /** Runs one step, and pauses. */
   run<T>(step: () => Coroutine<T>): Coroutine<T>;
 }
 
+/** For work that a client is waiting for. */
 export const UNPACED: Pacer = { yields: false, run: (step) => step() };
 
 /** What steps share: `from A`, `to A`, or the leader. */
@@ -80,6 +86,7 @@ export class Pace {
       get yields() {
         return yields();
       },
+      timeoutMs: BACKGROUND_TIMEOUT_MS,
       run: (step) => this.#run(step, lanes, yields),
     };
   }

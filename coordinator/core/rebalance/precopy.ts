@@ -76,7 +76,7 @@ export function* precopy(migration: Migration, observer: CopyObserver): Coroutin
  */
 export function* refreshChangedDigests(migration: Migration): Coroutine<void> {
   const { epoch } = migration;
-  if (epoch.throttle.clientsActive) yield* refreshDigests(epoch, { holders: holdersOf(migration), pacer: undefined });
+  if (epoch.throttle.clientsActive) yield* refreshDigests(epoch, { holders: holdersOf(migration), pacer: UNPACED });
 }
 
 function slotsWithNewMembers(changes: readonly SlotChange[]): readonly SlotChange[] {

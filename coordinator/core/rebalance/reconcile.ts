@@ -21,6 +21,7 @@ import { RECOVERY } from "../sequencer/operation.ts";
 import { buildWrite } from "../sequencer/replicate.ts";
 import { LockedKey } from "../transactions/locked-key.ts";
 import { digestsAgree, keyCountOf, PendingDigests, type SlotDigest } from "./digests.ts";
+import { UNPACED } from "./pace.ts";
 import type { RewriteBudget } from "./rewrite-budget.ts";
 import type { SealedMembers } from "./seal.ts";
 import {
@@ -78,7 +79,7 @@ function* reconcileSlot(
   const members = [...sealed, ...change.added];
   const compared = { slot: epoch.slot(change.slot), stamp, members };
   try {
-    const found = yield* findDifferences(epoch, compared, { keyCount, pacer: undefined });
+    const found = yield* findDifferences(epoch, compared, { keyCount, pacer: UNPACED });
     checkActive(epoch);
     const { refusal } = found;
     if (refusal)

@@ -20,8 +20,6 @@ import { type Compared, type ComparedKey, comparePositions, differs, Listing, ne
 
 /** A slot with fewer parts is listed as a whole. */
 const PARTS_MIN = 4;
-/** No client waits for background work, so a busy node gets more time than usual. */
-const BACKGROUND_TIMEOUT_MS = 5_000;
 
 /** Whether a slot with so many keys is compared part by part. */
 export function hasParts(keys: number): boolean {
@@ -39,25 +37,24 @@ type Parts = Map<string | undefined, Digest>;
 
 /**
  * Asks for the digests of all parts. The first time, a node reads all keys for that.
- * @param pacer Undefined if a client is waiting for the result: then there are no pauses.
  * @returns undefined in the place of a node that does not answer
  */
 export function* readParts(
   { peers, active }: Epoch,
   { slot, holders }: { readonly slot: number; readonly holders: readonly Holder[] },
-  pacer: Pacer | undefined,
+  pacer: Pacer,
 ): Coroutine<readonly (Parts | undefined)[]> {
   const found = holders.map((): Parts | undefined => new Map());
   let open = holders.map((holder, place) => ({ ...holder, place, after: undefined as Cursor | undefined }));
   while (open.length > 0 && active()) {
-    const parts = pacer?.yields === true ? PAGE_KEYS_UNDER_LOAD : PAGE_KEYS_MAX;
+    const parts = pacer.yields ? PAGE_KEYS_UNDER_LOAD : PAGE_KEYS_MAX;
     const asked = open;
     const askOne = ({ node, stamp, after }: (typeof asked)[number]): Future<OpResult> => {
       const op = { op: "digest", slots: [slot], stamps: [stamp], parts, ...(after && { after }) } as const;
-      return peers.ask(node, op, pacer && BACKGROUND_TIMEOUT_MS);
+      return peers.ask(node, op, pacer.timeoutMs);
     };
     const ask = (): Coroutine<OpResult[]> => wait(all(asked.map(askOne)));
-    const answers = yield* pacer ? pacer.run(ask) : ask();
+    const answers = yield* pacer.run(ask);
     open = asked.flatMap((one, index) => {
       const { parts: rows, next } = answers[index] as Partial<DigestResult>;
       if (!rows) found[one.place] = undefined;
@@ -119,12 +116,11 @@ export interface Differences<C extends Compared> {
  * Finds the keys of a slot in which its members differ. If it has many, and all members know parts,
  * only the parts that differ are listed.
  * @param keyCount How many keys the slot has, about.
- * @param pacer See `readParts`.
  */
 export function* findDifferences<C extends Compared>(
   epoch: Epoch,
   compared: C,
-  { keyCount, pacer }: { readonly keyCount: number; readonly pacer: Pacer | undefined },
+  { keyCount, pacer }: { readonly keyCount: number; readonly pacer: Pacer },
 ): Coroutine<Differences<C>> {
   const { slot, stamp, members } = compared;
   const holders = members.map((node) => ({ node, stamp }));
@@ -139,9 +135,9 @@ export function* findDifferences<C extends Compared>(
     const listing = new Listing([compared], { sizes: true }, { slot: slot.slot, key: range.after });
     const end = range.end === undefined ? undefined : { slot: slot.slot, key: range.end };
     do {
-      const limit = pacer?.yields === true ? PAGE_KEYS_UNDER_LOAD : PAGE_KEYS_MAX;
-      const nextPage = (): Coroutine<void> => listing.nextPage(epoch.peers, limit, pacer && BACKGROUND_TIMEOUT_MS);
-      yield* pacer ? pacer.run(nextPage) : nextPage();
+      const limit = pacer.yields ? PAGE_KEYS_UNDER_LOAD : PAGE_KEYS_MAX;
+      const nextPage = (): Coroutine<void> => listing.nextPage(epoch.peers, limit, pacer.timeoutMs);
+      yield* pacer.run(nextPage);
       const [refusal] = listing.refusals;
       if (refusal || !epoch.active()) return { keys, agreed, refusal };
     } while (listing.next && (!end || comparePositions(listing.next, end) < 0));

@@ -2,6 +2,7 @@
 // spread.
 import { expect, test } from "vitest";
 import { refreshDigests } from "../../../../coordinator/core/rebalance/digests.ts";
+import { UNPACED } from "../../../../coordinator/core/rebalance/pace.ts";
 import type { Holder } from "../../../../coordinator/core/replicas/range-digests.ts";
 import type { Epoch } from "../../../../coordinator/core/epoch.ts";
 import type { NodeId } from "../../../../shared/model/record.ts";
@@ -30,7 +31,7 @@ function refreshAll(keysOf: (slot: number) => number): { sizes: number[]; asked:
       slot,
       NODES.map((node) => ({ node, stamp: [1, 1] })),
     );
-  run(refreshDigests(epoch, { holders, pacer: undefined }));
+  run(refreshDigests(epoch, { holders, pacer: UNPACED }));
   return { sizes: sizes.filter((_, index) => index % NODES.length === 0), asked, inParts };
 }
 
