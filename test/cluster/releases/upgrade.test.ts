@@ -9,6 +9,7 @@ import { afterEach, beforeAll, beforeEach, describe, expect, onTestFailed, onTes
 import { RedisServer } from "../../../coordinator/redis/server.ts";
 import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
 import { connect as connectToday } from "../../../shared/client/client.ts";
+import { PACE_DEFAULT } from "../../../shared/limits.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { NO_SECURITY } from "../../../shared/net/security.ts";
 import { ask } from "../../coordinator/redis/talk.ts";
@@ -207,6 +208,8 @@ longTest("a rolling upgrade during a move fails no request, and the new leader f
   const upgradeNode = async (id: string): Promise<void> => {
     await cluster.kill(id, "SIGTERM");
     await cluster.startNode(id);
+  };
+  const untilInSync = async (id: string): Promise<void> => {
     await until(`${id} to be in sync`, async () => {
       const { nodes } = await cluster.call({ op: "status" });
       return nodes.some((node) => node.id === id && node.behindMs === null && node.state !== "suspect");
@@ -219,6 +222,7 @@ longTest("a rolling upgrade during a move fails no request, and the new leader f
 
   cluster.build = undefined; // ours
   await upgradeNode("A");
+  await untilInSync("A");
   await cluster.killCoordinator("second", "SIGTERM");
   await cluster.startCoordinator("second");
   await cluster.standbys(1);
@@ -228,10 +232,17 @@ longTest("a rolling upgrade during a move fails no request, and the new leader f
     async () => (await latest())?.node === "D" && (await latest())!.slotsMoved > 0,
   );
   await cluster.killCoordinator("first", "SIGTERM");
-  await pace(5);
-  for (const id of ["D", "B"]) await upgradeNode(id);
+  // A low pace makes the move outlast the restarts. It slows repair as much, so the waits for a
+  // node run at a higher one.
+  await pace(1);
+  await upgradeNode("D");
+  await pace(PACE_DEFAULT);
+  await untilInSync("D");
+  await pace(1);
+  await upgradeNode("B");
   expect(await latest()).toMatchObject({ node: "D", phase: expect.stringMatching(/moving|waiting/) as string });
   await pace(100);
+  await untilInSync("B");
   await adding;
   await cluster.operationsEnded();
   await expectNoneFailed(load);
