@@ -71,11 +71,12 @@ describe("one cluster", () => {
   });
 
   test("upgrades.md: the leader hands over, a node starts empty, and the keys go through an export", async () => {
-    const [nodes, showStatus, stepdown, emptyNode, save, load] = terminal.commandsOf("docs/upgrades.md", 6);
+    const [nodes, wait, stepdown, emptyNode, save, load] = terminal.commandsOf("docs/upgrades.md", 6);
     expect(await terminal.shell(nodes)).toMatch(/^A .*\bup\b/m);
     const standby = "holdfast serve --join 127.0.0.1:7401 --cluster-file standby/cluster.json";
     await start("standby", terminal.withOwnPorts(standby));
-    await expect.poll(() => terminal.shell(showStatus)).toContain(terminal.withOwnPorts(":7402"));
+    await terminal.shell(wait);
+    expect((await status()).standbys).toEqual([terminal.withOwnPorts("127.0.0.1:7402")]);
     await terminal.shell(stepdown);
     await expect.poll(async () => JSON.stringify((await status()).standbys)).toContain(terminal.withOwnPorts(":7401"));
     await stop("standby"); // it leads now, and hands back
