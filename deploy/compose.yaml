@@ -71,8 +71,7 @@ services:
   redis:
     <<: *holdfast
     command: >-
-      runtime redis --host 0.0.0.0 --port 6379 --connect coordinator-1:7401,coordinator-2:7401 --insecure
-    healthcheck: { disable: true }
+      runtime redis --host 0.0.0.0 --port 6379 --http 8001 --connect coordinator-1:7401,coordinator-2:7401 --insecure
     ports: ["127.0.0.1:6379:6379"]
 
   # Prometheus reads the token only from a file. /dev/shm is in memory, and world-writable.

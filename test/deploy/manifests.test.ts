@@ -107,6 +107,9 @@ describe("deploy/compose.yaml", () => {
   test("connects the Redis port to the coordinators, with existing flags", () => {
     expect(unknownFlags((redis?.command ?? "").split(" "))).toEqual([]);
     expect(redis?.command).toContain("coordinator-1:7401,coordinator-2:7401");
+    // The update waits for its health check.
+    expect(redis?.command).toContain("--http 8001");
+    expect(redis).not.toHaveProperty("healthcheck");
   });
 
   test("Prometheus scrapes every process, at the port that its health check asks", () => {

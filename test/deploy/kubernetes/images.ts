@@ -18,6 +18,8 @@ export const OLD_IMAGE = "holdfast:0.9.0";
 /** Two tags of this version, so that there is something to update. */
 export const NEW_IMAGE = "registry.example/holdfast:new";
 export const NEWER_IMAGE = "registry.example/holdfast:newer";
+/** The registry lacks it. */
+export const BROKEN_IMAGE = "registry.example/holdfast:misspelt";
 
 export function buildImages(): ReadonlyMap<string, Image> {
   const release = buildRelease(OLD_RELEASE);

@@ -5,8 +5,8 @@ import type { IPod } from "kubernetes-models/v1/Pod";
 import type { ISecret } from "kubernetes-models/v1/Secret";
 import type { IService } from "kubernetes-models/v1/Service";
 import { type Referenced, writeSecrets } from "./container.ts";
-import { list } from "./control-plane.ts";
-import type { Image } from "./images.ts";
+import { api, list } from "./control-plane.ts";
+import { BROKEN_IMAGE, type Image } from "./images.ts";
 import { provisionVolumes } from "./machines.ts";
 import { publishNames } from "./network.ts";
 import { RunningPod } from "./pod.ts";
@@ -22,12 +22,21 @@ export async function runKubelet(images: ReadonlyMap<string, Image>): Promise<ne
     writeSecrets(referenced.secrets);
     publishNames(await list<IService>("services"), pods);
     for (const pod of pods.filter(({ spec }) => spec?.nodeName !== undefined)) {
+      if (pod.spec?.containers[0]?.image === BROKEN_IMAGE) {
+        await keepPending(pod);
+        continue;
+      }
       const { uid, deletionTimestamp } = pod.metadata ?? {};
       if (!running.has(uid)) running.set(uid, start(pod, images, referenced));
       if (deletionTimestamp !== undefined) running.get(uid)?.stop();
     }
     await sleep(POLL_MS);
   }
+}
+
+async function keepPending({ metadata }: IPod): Promise<void> {
+  if (metadata?.deletionTimestamp === undefined) return;
+  await api("DELETE", `/api/v1/namespaces/${metadata.namespace}/pods/${metadata.name}`, { gracePeriodSeconds: 0 });
 }
 
 function start(pod: IPod, images: ReadonlyMap<string, Image>, referenced: Referenced): RunningPod {

@@ -21,7 +21,7 @@ export async function follow(text: string): ReturnType<typeof sh> {
 
 /** Runs a script that may call the manual's function `holdfast`. */
 export async function withHoldfast(script: string): ReturnType<typeof sh> {
-  return await sh(blockWith("holdfast() {") + script);
+  return await sh(blockWith("exec holdfast-coordinator-0") + script);
 }
 
 /** Copies deploy/kubernetes/ to the operator's folder, and writes the image into the manifest. */

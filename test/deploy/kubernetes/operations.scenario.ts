@@ -2,6 +2,7 @@
 // says that all pods are ready, so a pod that is ready too early costs a quorum.
 import fs from "node:fs";
 import path from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import type { IPod } from "kubernetes-models/v1/Pod";
 import { expect, onTestFailed, test } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
@@ -9,7 +10,7 @@ import { Load } from "../../support/load/load.ts";
 import { expectKept } from "../../support/processes/cluster-checks.ts";
 import { SEED } from "../../support/seed.ts";
 import { list, startControlPlane } from "./control-plane.ts";
-import { buildImages, NEW_IMAGE, NEWER_IMAGE, OLD_IMAGE, OLD_RELEASE } from "./images.ts";
+import { BROKEN_IMAGE, buildImages, NEW_IMAGE, NEWER_IMAGE, OLD_IMAGE, OLD_RELEASE } from "./images.ts";
 import { runKubelet } from "./kubelet.ts";
 import { addMachine, addStorageClass, ZONE } from "./machines.ts";
 import { blockWith, checkOut, follow, withHoldfast } from "./manual.ts";
@@ -18,6 +19,8 @@ import { LOGS } from "./pod.ts";
 import { FOLDER, quoted, ROOT, sh } from "./shell.ts";
 
 const SERVICE = "holdfast-coordinator.holdfast.svc";
+const UPDATE = "apply holdfast && holdfast status --wait";
+const SAMPLE_MS = 200;
 const LOG_LINES_SHOWN = 40;
 
 test("no routine operation fails a request or loses a write", async () => {
@@ -28,6 +31,7 @@ test("no routine operation fails a request or loses a write", async () => {
   await task("apply the new manifests", () => update(NEW_IMAGE, 3));
   await task("connect an application", connectApplication);
   await task("add a node", addNode);
+  await task("update to an image that does not start", failToUpdate);
   await task("update", () => update(NEWER_IMAGE, 4));
   await task("drain a machine", () => drainMachineOf("holdfast-node-0"));
   await task("replace a volume", replaceVolume);
@@ -71,13 +75,38 @@ async function startLoad(): Promise<Load> {
 
 async function update(image: string, nodes: number): Promise<void> {
   checkOut(image);
-  await follow("--for=condition=Ready");
-  await allReady(nodes, image);
+  const updating = follow(UPDATE);
+  expect(await fewestReadyDuring(updating)).toBe(nodes + 1);
+  expect(await podSummaries()).toEqual(readyPods(nodes, image));
   expect(await members()).toEqual(numbered("holdfast-node", nodes));
+  expect(await strategies()).toBe("RollingUpdate RollingUpdate");
+  // One after each pod, and the manual's own. The first pod is too old for it, or does not run.
+  expect((await updating).stdout.match(/may stop now/g)).toHaveLength(nodes + 3);
+}
+
+async function fewestReadyDuring(work: Promise<unknown>): Promise<number> {
+  const ended = work.then(() => true);
+  let fewest = Infinity;
+  while (!(await Promise.race([ended, sleep(SAMPLE_MS, false)])))
+    fewest = Math.min(fewest, (await pods()).filter(isReady).length);
+  return fewest;
+}
+
+async function failToUpdate(): Promise<void> {
+  checkOut(BROKEN_IMAGE);
+  await sh("sed -i s/^seconds=600/seconds=45/ deploy/kubernetes/replace-pods");
+  await expect(follow(UPDATE)).rejects.toThrow("The update is incomplete");
+  const broken = (await pods()).filter(({ spec }) => spec?.containers[0]?.image === BROKEN_IMAGE);
+  expect(broken.map(({ metadata }) => metadata?.name)).toEqual(["holdfast-node-0"]);
+  expect(await strategies()).toBe("OnDelete OnDelete");
+}
+
+async function strategies(): Promise<string> {
+  return (await sh("kubectl -n holdfast get statefulsets -o jsonpath='{.items[*].spec.updateStrategy.type}'")).stdout;
 }
 
 async function connectApplication(): Promise<void> {
-  const status = blockWith("holdfast() {").replace("localhost", SERVICE) + "holdfast status";
+  const status = blockWith("exec holdfast-coordinator-0").replace("localhost", SERVICE) + "holdfast status";
   await expect(sh(status)).rejects.toThrow("certificate");
   await follow("subjectAltName");
   await expect.poll(() => sh(status)).toBeDefined();
@@ -134,9 +163,16 @@ async function pods(): Promise<IPod[]> {
 }
 
 async function allReady(nodes: number, image: string): Promise<void> {
+  await expect.poll(podSummaries).toEqual(readyPods(nodes, image));
+}
+
+async function podSummaries(): Promise<unknown[]> {
+  return (await pods()).map((pod) => [pod.metadata?.name, pod.spec?.containers[0]?.image, isReady(pod)]);
+}
+
+function readyPods(nodes: number, image: string): unknown[] {
   const names = [...numbered("holdfast-coordinator", 2), ...numbered("holdfast-node", nodes)];
-  const summary = (pod: IPod): unknown => [pod.metadata?.name, pod.spec?.containers[0]?.image, isReady(pod)];
-  await expect.poll(async () => (await pods()).map(summary)).toEqual(names.map((name) => [name, image, true]));
+  return names.map((name) => [name, image, true]);
 }
 
 /** The nodes that hold slots. */
