@@ -2,6 +2,7 @@
 // and batches, so that a slot of 200 keys moves like one of 20,000.
 import { afterEach, expect, test } from "vitest";
 import { slotOf } from "../../shared/model/hash.ts";
+import type { NodeStatus } from "../../shared/protocol/client-messages.ts";
 import { SEED } from "../support/seed.ts";
 import { simulateSlots, simulateThresholds } from "./mutants/switches.ts";
 import { constantId } from "./mutants/thresholds.ts";
@@ -59,7 +60,7 @@ class Cluster {
 
   /** Begins 125 puts a second. */
   write(n = 0): this {
-    const put = { op: "put", key: `busy ${n % 20}`, value: "v" };
+    const put = { op: "put", key: `busy ${n % 20}`, value: "w" };
     this.world.request(put, ({ code }) => void (code && this.errors.push(code)));
     this.world.timers.after(8, () => this.write(n + 1));
     return this;
@@ -112,6 +113,29 @@ test("more nodes restore a lost node's copies faster, and each one still pages f
   const [times, startedAt] = [cluster.timePages(), cluster.world.timers.now];
   expect(cluster.run({ op: "removenode", node: "n2" })).toBeGreaterThan(4 * oneReceiver);
   expect(Math.max(...times.values()) / (cluster.world.timers.now - startedAt)).toBeLessThan(0.23);
+});
+
+// The leader lists keys and rewrites values only in sealed slots, so this bounds its memory.
+test.each([4, 16])("the leader of %i nodes receives no copied value, and seals one batch at a time", (nodes) => {
+  const cluster = new Cluster(nodes, { slots: 48 }).write();
+  const { world } = cluster;
+  const pages = { toNodes: 0, toLeader: 0 };
+  const sealed = new Set<number>();
+  let sealedMax = 0;
+  world.network.onSend = ({ to, message }) => {
+    if (JSON.stringify(message).includes(`"${RECORD.value}"`)) pages[world.nodes.has(to) ? "toNodes" : "toLeader"]++;
+    for (const { op, slots = [] } of (message["ops"] ?? []) as { op: string; slots?: number[] }[]) {
+      if (op === "seal") for (const slot of slots) sealed.add(slot);
+      if (op === "install") for (const slot of slots) sealed.delete(slot);
+    }
+    sealedMax = Math.max(sealedMax, sealed.size);
+  };
+  cluster.lose("n2");
+  cluster.run(cluster.adding("n99"));
+  cluster.run({ op: "setreplica", rf: 4 });
+  expect(pages.toNodes).toBeGreaterThan(100);
+  expect(pages.toLeader).toBe(0);
+  expect(sealedMax).toBe(1); // one slot fills a batch
 });
 
 /** Adds a fourth node, whose link to n1 has this fate. */
@@ -200,6 +224,26 @@ test("the pace also limits a node that catches up, and a move beside it gets no 
   const usualMs = catchUpMs(20);
   expect(catchUpMs(100)).toBeLessThan(usualMs / 2);
   expect(catchUpMs(20, true)).toBeGreaterThan(1.3 * usualMs);
+});
+
+test("a node that restarts under a new leader is in sync long before a move ends", () => {
+  const cluster = new Cluster(3, { slots: 96 }).write();
+  const { world } = cluster;
+  world.request(cluster.adding("n9"), () => undefined);
+  world.runFor(1_000);
+  world.crashCoordinator();
+  world.startCoordinator();
+  world.runUntil(() => world.leader !== undefined);
+  world.crashNode(at("n2"));
+  world.runFor(500);
+  const restarted = (): NodeStatus => (world.ask({ op: "status" })["nodes"] as NodeStatus[])[1]!;
+  expect(restarted().missed).toBeGreaterThan(0);
+  world.startNode(at("n2"));
+  const startedAt = world.timers.now;
+  while (restarted().behindMs !== null && cluster.state.operations.length > 0) world.runFor(100);
+  const inSyncMs = world.timers.now - startedAt;
+  world.runUntil(() => cluster.state.operations.length === 0, 300_000);
+  expect(inSyncMs).toBeLessThan((world.timers.now - startedAt) / 2);
 });
 
 test("direct reads slow a move down only above 100 a second", async () => {
