@@ -2,6 +2,7 @@
 // deletes many expired keys.
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type KvClient } from "../../shared/client/client.ts";
+import type { OperationStatus } from "../../shared/protocol/rebalance-messages.ts";
 import { until } from "../support/polling.ts";
 import { meanOf, medianOf } from "./report/average.ts";
 import { OURS, rateOf, type Single } from "./report/figures.ts";
@@ -38,7 +39,7 @@ interface Bench {
   readonly note: (line: string) => void;
 }
 
-/** Measures puts while a fourth node joins, compared with before and afterwards. */
+/** Measures puts while a fourth node joins, compared with before and afterwards, and the rate of copying. */
 export async function addedNode(bench: Bench): Promise<Single[]> {
   const { store, load, note } = bench;
   const { cluster, target } = store;
@@ -57,6 +58,9 @@ export async function addedNode(bench: Bench): Promise<Single[]> {
   const inTurn = meanwhile.slice(0, TURN_MS / SLICE_MS);
   // Compare with afterwards, too: even without a rebalance, a fourth node takes some CPU time.
   const afterwards = await puts(bench, AFTERWARDS_MS);
+  await cluster.startNode("E");
+  await cluster.addNode("E");
+  const [idle] = (await cluster.call({ op: "ops" })).operations;
   return [
     { name: `${OURS}: addnode of a fourth node, ${KEYS} keys, ${WRITERS} writers`, value: seconds, unit: "s" },
     {
@@ -70,7 +74,14 @@ export async function addedNode(bench: Bench): Promise<Single[]> {
       unit: "%",
     },
     { name: `${OURS}: time that addnode holds a slot, p99`, value: operation?.holdMs?.p99 ?? 0, unit: "ms" },
+    { name: `${OURS}: keys that addnode copies, ${WRITERS} writers`, value: copyRateOf(operation), unit: "/s" },
+    { name: `${OURS}: keys that addnode copies to a fifth node, idle`, value: copyRateOf(idle), unit: "/s" },
   ];
+}
+
+/** Keys per second. */
+function copyRateOf(operation: OperationStatus | undefined): number {
+  return operation ? (1_000 * operation.keysMoved) / operation.elapsedMs : 0;
 }
 
 /** Measures puts while many keys are deleted that expired at once, and afterwards. */
