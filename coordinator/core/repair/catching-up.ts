@@ -17,11 +17,9 @@ interface Progress {
   slot: number;
 }
 
-/** Heartbeats and `status` share it, so that they give one verdict. A peer ends with its epoch. */
-const progressOf = new WeakMap<Peer, Progress>();
-
 export class CatchingUp {
   readonly #epoch: Epoch;
+  readonly #progress = new WeakMap<Peer, Progress>();
 
   constructor(epoch: Epoch) {
     this.#epoch = epoch;
@@ -32,12 +30,12 @@ export class CatchingUp {
     const peer = this.#epoch.peers.get(id as NodeId);
     if (!peer) return false;
     if (!peer.up || this.#awaitsSlots(peer)) {
-      progressOf.delete(peer);
+      this.#progress.delete(peer);
       return true;
     }
-    const known = progressOf.get(peer);
+    const known = this.#progress.get(peer);
     const progress = known?.handshakes === peer.handshakes ? known : { handshakes: peer.handshakes, slot: 0 };
-    progressOf.set(peer, progress);
+    this.#progress.set(peer, progress);
     while (progress.slot < SLOTS && this.#isInSync(peer, progress.slot)) progress.slot++;
     return progress.slot < SLOTS;
   }
