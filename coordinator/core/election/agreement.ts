@@ -11,7 +11,7 @@
 // Data would be safe even without this, because storage nodes refuse old epochs (N2).
 
 import { assertState, type ClusterState, type Voter } from "../../../shared/model/cluster-state.ts";
-import { type Coroutine, Future, wait } from "../coroutine.ts";
+import { type Coroutine, Mutex } from "../coroutine.ts";
 import type { KvError } from "../../../shared/errors.ts";
 import { HEARTBEAT_MS } from "../../../shared/limits.ts";
 import type { Ballot, ClusterId, OwnerId } from "../../../shared/model/record.ts";
@@ -125,8 +125,7 @@ export class StateLog {
   readonly #accepted: (state: ClusterState) => void;
   #ballot: Ballot;
   #state: ClusterState;
-  /** Resolves when the last queued change has finished. */
-  #lastChange: Future<void>;
+  readonly #changes = new Mutex();
 
   /** @param accepted Called with every accepted state. */
   constructor(agreement: Agreement, leading: Leadership, won: AcceptedState, accepted: (state: ClusterState) => void) {
@@ -135,8 +134,6 @@ export class StateLog {
     this.#accepted = accepted;
     this.#ballot = won.ballot;
     this.#state = won.state;
-    this.#lastChange = new Future();
-    this.#lastChange.resolve();
   }
 
   get state(): ClusterState {
@@ -152,24 +149,20 @@ export class StateLog {
    * it unchanged. Returns false if the leadership ended first. Then the change may still be
    * accepted by a later leader.
    */
-  *propose(change: (state: ClusterState) => ClusterState): Coroutine<boolean> {
-    const before = this.#lastChange;
-    const done = new Future<void>();
-    this.#lastChange = done;
-    yield* wait(before);
-    try {
-      if (!this.#leading.active()) return false;
-      const next = change(this.#state);
-      if (next === this.#state) return true;
-      assertState(next);
-      const ballot: Ballot = [this.#ballot[0], this.#ballot[1] + 1];
-      if (!(yield* this.#agreement.accept({ ballot, before: this.#state, next }, this.#leading))) return false;
-      this.#ballot = ballot;
-      this.#state = next;
-      this.#accepted(next);
-      return true;
-    } finally {
-      done.resolve();
-    }
+  propose(change: (state: ClusterState) => ClusterState): Coroutine<boolean> {
+    return this.#changes.run(() => this.#apply(change));
+  }
+
+  *#apply(change: (state: ClusterState) => ClusterState): Coroutine<boolean> {
+    if (!this.#leading.active()) return false;
+    const next = change(this.#state);
+    if (next === this.#state) return true;
+    assertState(next);
+    const ballot: Ballot = [this.#ballot[0], this.#ballot[1] + 1];
+    if (!(yield* this.#agreement.accept({ ballot, before: this.#state, next }, this.#leading))) return false;
+    this.#ballot = ballot;
+    this.#state = next;
+    this.#accepted(next);
+    return true;
   }
 }
