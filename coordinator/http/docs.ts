@@ -87,7 +87,7 @@ function pageOf(routes: readonly Route[], version: string): string {
 <div class="top-right"><button id="theme" type="button" class="icon-button" aria-label="Theme">◐</button></div></header>
 <div class="docs"><nav class="contents" aria-label="Contents"><ul class="plain">${contents.join("")}<li><a href="#errors">Errors</a></li></ul></nav>
 <main id="main" tabindex="-1">
-<div class="intro"><p>All calls take and return JSON. A standby answers with a redirect to the leader: <code>curl -L</code> follows it.
+<div class="intro"><p>All calls take and return JSON. A standby forwards them to the leader, but redirects <code>/admin</code>: <code>curl --location-trusted</code> follows that.
 If the cluster has a token, add <code>-H 'Authorization: Bearer TOKEN'</code>.</p></div>
 ${sections.join("\n")}
 <h2 id="errors">Errors</h2>

@@ -1,7 +1,7 @@
 // The liveness and readiness probes:
 //
 //   /livez    This process answers. It does not check the cluster: a restart would not help it.
-//   /readyz   Clients can use this coordinator. Also true for a standby, which redirects them.
+//   /readyz   Clients can use this coordinator. Also true for a standby, which forwards.
 //             False while its certificate has expired, because no new client can connect.
 
 import { majority } from "../../shared/model/cluster-state.ts";

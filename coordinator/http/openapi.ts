@@ -13,7 +13,7 @@ const HEADERS: Readonly<Record<string, object>> = {
 };
 
 /** A coordinator that does not lead redirects these. */
-const FOR_THE_LEADER = /^\/(?:apps|usage|hotkeys|keys|batch|atomic|watch|streams|admin)\b/;
+const REDIRECTED = /^\/admin\b/;
 const REDIRECT = {
   description: "this coordinator does not lead: repeat the request at Location, with the same method and body",
   headers: { Location: { description: "the same URL at the leader", schema: TEXT } },
@@ -30,7 +30,7 @@ const SECURITY = {
   password: { type: "http", scheme: "basic", description: "the same token as the password, for browsers" },
 };
 
-const DESCRIPTION = `A distributed key-value store. A coordinator that does not lead answers 307 with the leader's address, or 503.
+const DESCRIPTION = `A distributed key-value store. A standby forwards requests to the leader, but redirects those under /admin with 307. Without a leader, the answer is 503.
 Every error is application/problem+json with \`code\` to match by, \`retryable\`, and \`outcome\`: \`failed\` had no effect, \`unknown\` may have.
 Keys are percent-encoded, \`/\` may stay as it is; the keys \`.\` and \`..\`, which URLs cannot carry, go through /batch.`;
 
@@ -84,7 +84,7 @@ function operation({ name, summary, path, query, headers, body, answers, refusal
     ...(body && { requestBody: { required: true, content: contentOf(body.schema, body.bytes === true) } }),
     responses: {
       ...Object.fromEntries(Object.entries(answers).map(([status, form]) => [status, answer(form)])),
-      ...(FOR_THE_LEADER.test(path) && { 307: REDIRECT }),
+      ...(REDIRECTED.test(path) && { 307: REDIRECT }),
       ...Object.fromEntries((refusals ?? []).map((status) => [status, problem(STATUS_CODES[status] ?? "refused")])),
       default: problem("any other error"),
     },

@@ -76,25 +76,22 @@ async function leaderAndStandby(): Promise<{ readonly leader: Serving; readonly 
   return { leader, standby };
 }
 
-test("C11: a standby redirects clients to the leader, and leads after a stepdown; both end on SIGTERM", async () => {
+test("C11: a standby forwards keys, redirects /admin, and leads after a stepdown; both end on SIGTERM", async () => {
   const { leader, standby } = await leaderAndStandby();
   const headers = { "content-type": "application/json" };
-  const redirected = await fetch(url(standby, "/keys/a%2Fb?consistency=all"), { redirect: "manual" });
-  expect([redirected.status, redirected.headers.get("location")]).toEqual([
-    307,
-    url(leader, "/keys/a%2Fb?consistency=all"),
-  ]);
-  const followed = await fetch(url(standby, "/keys/apple"), {
+  const redirected = await fetch(url(standby, "/admin/where?key=a%2Fb"), { redirect: "manual" });
+  expect([redirected.status, redirected.headers.get("location")]).toEqual([307, url(leader, "/admin/where?key=a%2Fb")]);
+  const forwarded = await fetch(url(standby, "/keys/apple"), {
     method: "PUT",
     headers,
     body: '{"value":"123"}',
   });
-  expect([followed.status, followed.url]).toEqual([200, url(leader, "/keys/apple")]);
+  expect([forwarded.status, forwarded.url]).toEqual([200, url(standby, "/keys/apple")]);
   expect(((await (await fetch(url(leader, "/keys/apple"))).json()) as { value: string }).value).toBe("123");
   const handedOver = await fetch(url(standby, "/admin/stepdown"), { method: "POST" });
   expect([handedOver.status, handedOver.url]).toEqual([200, url(leader, "/admin/stepdown")]);
   const found = await fetch(url(leader, "/keys/apple"));
-  expect(found.url).toBe(url(standby, "/keys/apple"));
+  expect([found.status, found.url]).toEqual([200, url(leader, "/keys/apple")]);
   const status = async (): Promise<unknown> => (await fetch(url(standby, "/admin/status"))).json();
   await expect.poll(status).toMatchObject({ standbys: [expect.any(String)] });
   leader.coordinator.child.kill("SIGTERM");
@@ -105,15 +102,16 @@ test("C11: a standby redirects clients to the leader, and leads after a stepdown
   expect(await standby.coordinator.ended).toMatchObject({ code: 0, signal: null });
 });
 
-test("on SIGTERM, a leader hands over before it drains its uploads, and then redirects them", async () => {
+test("on SIGTERM, a leader hands over before it drains its uploads, and then forwards them", async () => {
   const { leader, standby } = await leaderAndStandby();
   const upload = connect(Number(leader.http), "127.0.0.1");
   upload.write("PUT /keys/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\nExpect: 100-continue\r\n\r\n");
   await once(upload, "readable");
   leader.coordinator.child.kill("SIGTERM");
-  await expect.poll(() => fetch(url(standby, "/keys/a"), { redirect: "manual" })).toHaveProperty("status", 404);
+  await expect.poll(() => fetch(url(standby, "/admin/status"), { redirect: "manual" })).toHaveProperty("status", 200);
   upload.write("1");
-  expect(await text(upload)).toContain(`location: ${url(standby, "/keys/a")}`);
+  expect(await text(upload)).toContain("200 OK");
+  expect(await (await fetch(url(standby, "/keys/a"))).json()).toMatchObject({ value: "1" });
   expect(await leader.coordinator.ended).toMatchObject({ code: 0, signal: null });
 });
 

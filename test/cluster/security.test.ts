@@ -178,11 +178,16 @@ describe("with a token and a certificate", () => {
     expect((await forwarded(READER, "GET", "/admin/repair")).body).toContain("NO_SUCH_OPERATION");
   });
 
-  test("a standby redirects HTTP clients to the leader's https address", async () => {
+  test("a standby serves REST, over TLS and with the caller's token", async () => {
+    const put = (token: string) => http("PUT", "/keys/fig", { authorization: `Bearer ${token}` }, "brown", standbyHttp);
+    expect([(await put(NEXT)).status, (await put(READER)).status, (await put(WRONG)).status]).toEqual([200, 403, 401]);
+  });
+
+  test("a standby redirects /admin to the leader's https address", async () => {
     const options = {
       host: "127.0.0.1",
       port: standbyHttp,
-      path: "/keys/apple",
+      path: "/admin/status",
       headers: { authorization: `Bearer ${ADMIN}` },
       ...tls,
     };
@@ -191,7 +196,7 @@ describe("with a token and a certificate", () => {
         .on("error", reject)
         .end();
     });
-    expect([answer.statusCode, answer.headers.location]).toEqual([307, `https://127.0.0.1:${leaderHttp}/keys/apple`]);
+    expect([answer.statusCode, answer.headers.location]).toEqual([307, `https://127.0.0.1:${leaderHttp}/admin/status`]);
     answer.resume();
   });
 });

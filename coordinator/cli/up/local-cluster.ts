@@ -228,7 +228,7 @@ export class LocalCluster {
       log: this.#log,
       directory: process.cwd(),
       ports,
-      forwards: true,
+      forwardsAdmin: true,
       notify: (line) => this.notices.emit("notice", line),
       startCommand: (id) => this.#nodes.startCommand(id),
       startNode: async () => {

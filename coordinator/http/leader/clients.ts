@@ -7,6 +7,7 @@
 //   to the leader, and follows a failover.
 //
 // The requests of a token share a client, so concurrent adds share a commit, and readers a watch.
+// Large bodies are forwarded by a second client, so that small requests do not queue behind them.
 // Only authenticated requests get here, so the number of tokens bounds the number of clients.
 
 import type { IncomingMessage } from "node:http";
@@ -19,6 +20,7 @@ import { KvError } from "../../../shared/errors.ts";
 import type { Grant } from "../../../shared/model/applications.ts";
 import { DEADLINE_MS_DEFAULT } from "../../../shared/limits.ts";
 import type { Credentials } from "../../../shared/net/auth.ts";
+import { LARGE_REQUEST_BYTES } from "../../../shared/net/backpressure.ts";
 import { tokenIn } from "../../../shared/net/http-auth.ts";
 import type { Security } from "../../../shared/net/security.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
@@ -66,11 +68,11 @@ export class LibraryClients {
   }
 
   /** A client that reaches the leader with the token of the request. */
-  forForwarding(request: Sent): Lease {
+  forForwarding(request: Sent, bodyBytes: number): Lease {
     const { tokens, credentials } = this.#security;
     // A cluster without tokens accepts any text in their place.
     const token = tokens || appOf(request) ? tokenIn(request.raw.headers.authorization) : undefined;
-    const id = `forwarding ${token}`;
+    const id = `forwarding ${bodyBytes < LARGE_REQUEST_BYTES ? "small" : "large"} ${token}`;
     const client = this.#clients.get(id) ?? this.#add(id, request, { token, tls: credentials.tls });
     const lease = this.#lease(id, client, FORWARDED_MS_DEFAULT);
     this.#forwarded.set(request.raw, lease);

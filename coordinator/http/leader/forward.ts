@@ -1,12 +1,12 @@
 // Decides which HTTP requests go to the leader through this coordinator.
 //
-// A request runs locally first. If this coordinator does not lead:
+// A request runs locally first, and is forwarded if this coordinator does not lead. A redirect would
+// not do: `fetch` drops the token on its way to another origin, and curl treats it as a success.
 //
-// - Under `./runtime up`, it forwards every request, because users know only the port that `up`
-//   printed, and curl treats a redirect as a success.
-// - Otherwise it forwards the requests of web pages, because the same-origin policy ties a page to
-//   the coordinator that served it. Other clients get a 307 redirect (http-server.ts). After a
-//   handover, they wait until the new leader's HTTP address is known.
+// Only `/admin` gets a 307 redirect (http-server.ts), because scripts tell the leader from a standby
+// by it. After a handover, it waits until the new leader's HTTP address is known. But `/admin` is
+// forwarded under `./runtime up`, whose users know only one port, and for web pages, which the
+// same-origin policy ties to the coordinator that served them.
 //
 // To forward a request is to run its handler again, with a backend that leads to the leader
 // (to-leader.ts). A request from another coordinator is never forwarded, which prevents loops.
@@ -17,7 +17,7 @@ import { KvError } from "../../../shared/errors.ts";
 import { DEADLINE_MS_MAX } from "../../../shared/limits.ts";
 import type { TlsMaterial } from "../../../shared/net/sockets.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
-import { type Backend, redirectBackend } from "../backend.ts";
+import { type Backend, needsLeader, redirectBackend } from "../backend.ts";
 import { isFromCoordinator, wantsForwarding } from "../callers.ts";
 import type { Lease, LibraryClients } from "./clients.ts";
 import type { PlainReply, PlainRequest, PlainRoute } from "../plain.ts";
@@ -34,8 +34,7 @@ const HELD_BYTES_MAX = 256 * 1024 * 1024;
 interface ForwarderOptions {
   readonly backend: Backend;
   readonly clients: LibraryClients;
-  /** Whether this is a coordinator of `./runtime up`. */
-  readonly isUp: boolean;
+  readonly forwardsAdmin: boolean;
   readonly tls: TlsMaterial | undefined;
   readonly valueBytesMax: number;
 }
@@ -55,26 +54,31 @@ export class Forwarder {
         return await (route as PlainRoute).handle(request, reply);
       } catch (error) {
         if (!needsLeader(error) || isFromCoordinator(request)) throw error;
-        if (this.#options.isUp || (error.code === "NOT_LEADER" && wantsForwarding(request)))
-          return await this.#hold(request, () => this.#forward(route as PlainRoute, request, reply, error));
-        throw await this.#withLeaderHttp(error, request);
+        if (this.#redirects(route, request, error)) throw await this.#withLeaderHttp(error, request);
+        return await this.#hold(request, () => this.#forward(route as PlainRoute, request, reply, error));
       }
     };
     return { ...route, handle };
   }
 
+  #redirects({ path }: Pick<Route, "path">, request: PlainRequest, refusal: KvError): boolean {
+    if (!path.startsWith("/admin/") || this.#options.forwardsAdmin) return false;
+    return refusal.code !== "NOT_LEADER" || !wantsForwarding(request);
+  }
+
   async #forward(route: PlainRoute, request: PlainRequest, reply: PlainReply, refusal: KvError): Promise<unknown> {
     // A client that has given up may have written the key again since, so its request is dropped.
     if (!request.socket.writable) throw refusal;
-    const lease = this.#options.clients.forForwarding(request);
+    const lease = this.#options.clients.forForwarding(request, bodyBytesOf(request));
     reply.raw.once("close", () => lease.ending.abort(new KvError("CANCELLED", "the response has ended")));
     try {
       if (route.isProxied) return await this.#proxy(lease, reply as FastifyReply); // no plain route is
       redirectBackend(request, openAtLeader(lease, this.#options.valueBytesMax));
       return await route.handle(request, reply);
     } catch (error) {
-      // Unlike the library, the coordinator knows why there is no leader.
-      throw needsLeader(error) && refusal.code === "NO_LEADER" ? refusal : error;
+      if (!needsLeader(error)) throw error;
+      // Unlike the library, the coordinator knows why there is no leader. NOT_LEADER would redirect.
+      throw refusal.code === "NO_LEADER" ? refusal : new KvError("NO_LEADER", error.message);
     }
   }
 
@@ -87,8 +91,8 @@ export class Forwarder {
   }
 
   /** Counts the body of a request while `action` runs. @throws KvError OVERLOADED */
-  async #hold<Result>({ headers, body = "" }: PlainRequest, action: () => Promise<Result>): Promise<Result> {
-    const bytes = Number(headers["content-length"] ?? (Buffer.isBuffer(body) ? body : JSON.stringify(body)).length);
+  async #hold<Result>(request: PlainRequest, action: () => Promise<Result>): Promise<Result> {
+    const bytes = bodyBytesOf(request);
     if (this.#heldBytes + bytes > HELD_BYTES_MAX)
       throw new KvError("OVERLOADED", "256 MiB of requests are waiting for the leader; send fewer at a time");
     this.#heldBytes += bytes;
@@ -115,19 +119,6 @@ export class Forwarder {
   }
 }
 
-/** Makes a batch throw if none of its operations found a leader, so that it is forwarded. */
-export function withForwardedBatches(backend: Backend): Backend {
-  return {
-    ...backend,
-    batch: async (messages) => {
-      const results = await backend.batch(messages);
-      if (results.every(needsLeader)) throw results[0] as KvError;
-      return results;
-    },
-    for: (request) => withForwardedBatches(backend.for(request)),
-  };
-}
-
-function needsLeader(error: unknown): error is KvError {
-  return error instanceof KvError && (error.code === "NOT_LEADER" || error.code === "NO_LEADER");
+function bodyBytesOf({ headers, body = "" }: PlainRequest): number {
+  return Number(headers["content-length"] ?? (Buffer.isBuffer(body) ? body : JSON.stringify(body)).length);
 }

@@ -1,7 +1,7 @@
 // The REST routes for streams: `POST /streams/{name}` adds a message, and `GET` follows the stream.
 //
 // An HTTP client has no operation id, so each POST is a new message. For the same reason a POST is
-// only redirected or forwarded while it certainly had no effect.
+// only forwarded while it certainly had no effect.
 
 import type { FastifyReply, FastifyRequest } from "fastify";
 import { toJson } from "../../../shared/client/values/json.ts";

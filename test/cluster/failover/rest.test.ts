@@ -7,8 +7,6 @@ import { closeClusters, ClusterProcess } from "../../support/processes/cluster-p
 
 const WRITERS = 16;
 const KILLS = 3;
-/** A standby forwards the requests of web pages. */
-const FROM_PAGE = { "sec-fetch-site": "same-origin" };
 
 afterEach(() => closeClusters());
 
@@ -25,11 +23,11 @@ async function otherLeader(cluster: ClusterProcess): Promise<string> {
   });
 }
 
-test("C8: through three kills of the leader, no write is unknown, and every counter is exact", async () => {
+test("C8: through three kills of the leader, no write fails, and every counter is exact", async () => {
   const http = await freePort();
   const cluster = await ClusterProcess.start({ coordinators: 3, http });
   const ask = async (method: string, target: string) => {
-    const answer = await fetch(`http://127.0.0.1:${http}${target}?timeoutMs=60000`, { method, headers: FROM_PAGE });
+    const answer = await fetch(`http://127.0.0.1:${http}${target}?timeoutMs=60000`, { method });
     return { ...((await answer.json()) as { readonly value?: string }), status: answer.status };
   };
   const counts = Array.from({ length: WRITERS }, () => 0);
@@ -45,7 +43,7 @@ test("C8: through three kills of the leader, no write is unknown, and every coun
       while (!done.signal.aborted) {
         const answer = await ask("POST", `/keys/counter:${writer}/increment`);
         if (answer.status === 200) counts[writer] = (counts[writer] ?? 0) + 1;
-        else if (answer.status !== 503) unexpected.push(answer); // 503: it came during the election
+        else unexpected.push(answer);
       }
     });
     await allProceed();
@@ -64,8 +62,7 @@ test("a write and a watch leave a stalled leader", async () => {
   const http = await freePort();
   const cluster = await ClusterProcess.start({ nodes: 1, coordinators: 3, http, ...IMPATIENT });
   const leader = await otherLeader(cluster);
-  const ask = (method: string, target: string) =>
-    fetch(`http://127.0.0.1:${http}${target}`, { method, headers: FROM_PAGE });
+  const ask = (method: string, target: string) => fetch(`http://127.0.0.1:${http}${target}`, { method });
   const increment = async () => await (await ask("POST", "/keys/counter/increment?timeoutMs=60000")).json();
   await soon(async () => expect(await increment()).toMatchObject({ value: "1" }));
   const events = await ask("GET", "/watch");

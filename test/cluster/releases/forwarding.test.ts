@@ -21,6 +21,8 @@ test.skipIf(!hasReleases())("a standby forwards to a leader of the previous rele
   await startProgram("runtime", args, cluster.folder).ready;
   await cluster.standbys(1);
   await expectForwarding(newHttp, cluster.address, "old");
+  const put = await fetch(`http://127.0.0.1:${newHttp}/keys/plum`, { method: "PUT", body: "1", redirect: "manual" });
+  expect(put.status).toBe(200);
   await cluster.call({ op: "stepdown" });
   await expectForwarding(oldHttp, `127.0.0.1:${port}`, "new");
 });

@@ -145,7 +145,7 @@ export class Team {
     this.#closers.push(() => Promise.all([this.kv.close(), this.session.close()]));
   }
 
-  async #startCoordinator(forwards: boolean): Promise<[address: string, http: HttpServer]> {
+  async #startCoordinator(forwardsAdmin: boolean): Promise<[address: string, http: HttpServer]> {
     const log = (text: string): void => void this.log.push(text);
     const common = {
       host: "127.0.0.1",
@@ -179,7 +179,7 @@ export class Team {
       },
       report: (text, error) => log(`${text}: ${String(error)}`),
       timeouts: this.#timeouts,
-      forwards,
+      forwardsAdmin,
     });
     server.httpAddress = http.address;
     this.#closers.push(() => http.close().then(() => server.stop()));

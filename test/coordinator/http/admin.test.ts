@@ -122,9 +122,9 @@ describe("C11: a coordinator that does not lead", () => {
   };
 
   test.each([
-    ["GET", "/keys/a%2Fb?consistency=all", undefined],
-    ["PUT", "/keys/a", { value: "1" }],
-    ["DELETE", "/keys/a", undefined],
+    ["GET", "/admin/where?key=a%2Fb", undefined],
+    ["PUT", "/admin/replicas", { replicas: 1 }],
+    ["DELETE", "/admin/nodes/A", undefined],
     ["POST", "/admin/nodes", { id: "A", address: "127.0.0.1:5001" }],
   ])("redirects %s %s to the leader with 307", async (method, target, body) => {
     const api = await serveFake(always({ ...refusal, leaderHttp: "127.0.0.1:8009" }));
@@ -135,14 +135,15 @@ describe("C11: a coordinator that does not lead", () => {
   test("a redirected request keeps its method and body", async () => {
     const leader = await RestCluster.start(1);
     const standby = await serveFake(always({ ...refusal, leaderHttp: leader.api.server.address }));
-    const response = await fetch(`http://${standby.server.address}/keys/apple`, { method: "PUT", body: "from afar" });
-    expect(response.status).toBe(200);
-    expect((await leader.api.get("/keys/apple")).json["value"]).toBe("from afar");
+    const body = JSON.stringify({ id: "B", address: await leader.startNode() });
+    const headers = { "content-type": "application/json" };
+    const response = await fetch(`${standby.server.url}/admin/nodes`, { method: "POST", headers, body });
+    expect([response.status, response.url]).toEqual([202, `${leader.api.server.url}/admin/nodes`]);
   });
 
   test("answers 503 with the leader's address if it does not know the leader's HTTP address", async () => {
     const api = await serveFake(always(refusal));
-    const answer = await api.get("/keys/a?timeoutMs=100");
+    const answer = await api.get("/admin/status");
     expect(answer.json).toMatchObject({ status: 503, code: "NOT_LEADER", leader: "127.0.0.1:7401", retryable: true });
     expect(answer.headers.get("retry-after")).toBe("1");
   });

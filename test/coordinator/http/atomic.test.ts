@@ -114,10 +114,10 @@ test.each([
 });
 
 test("C11: a coordinator that does not lead sends the transaction on to the leader", async () => {
-  const refusal = { status: "error", code: "NOT_LEADER", message: "another leads", leader: "h:1", leaderHttp: "h:2" };
-  const standby = await serveFake(always(refusal));
-  const answer = await standby.ask("POST", "/atomic?timeoutMs=100", { body: { changes: [put("a")] } });
-  expect([answer.status, answer.headers.get("location")]).toEqual([307, "http://h:2/atomic?timeoutMs=100"]);
+  const other = await RestCluster.start(1);
+  const standby = await other.startStandby();
+  const { json } = await standby.ask("POST", "/atomic?timeoutMs=60000", { body: { changes: [put("a")] } });
+  expect((await other.api.get("/keys/a")).json).toMatchObject({ key: "a", version: json["version"] });
 });
 
 test("min and max bound an increment, and in a transaction they get 409 with the key and its value", async () => {

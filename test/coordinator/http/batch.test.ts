@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { BATCH_OPS_MAX, VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
 import { until } from "../../support/polling.ts";
-import { always, closeAll, RestCluster, serveFake, type Api } from "./rest.ts";
+import { closeAll, RestCluster, type Api } from "./rest.ts";
 
 type Result = Record<string, unknown>;
 
@@ -116,9 +116,10 @@ test.each([
   expect(json).toMatchObject({ status: 400, code: "BAD_REQUEST", detail: expect.stringContaining(word) as string });
 });
 
-test("C11: a coordinator that does not lead refuses the whole batch", async () => {
-  const refusal = { status: "error", code: "NOT_LEADER", message: "another leads", leader: "h:1", leaderHttp: "h:2" };
-  const other = await serveFake(always(refusal));
-  const answer = await other.ask("POST", "/batch?timeoutMs=100", { body: { operations: [{ op: "get", key: "a" }] } });
-  expect([answer.status, answer.headers.get("location")]).toEqual([307, "http://h:2/batch?timeoutMs=100"]);
+test("an operation that a standby refuses does not fail the rest of its batch", async () => {
+  const standby = await (await RestCluster.start(1)).startStandby();
+  const increment = { op: "increment", key: "a" };
+  const operations = [{ op: "put", key: "a", value: "1", ifVersion: "7" }, increment, increment];
+  const { json } = await standby.ask("POST", "/batch?timeoutMs=60000", { body: { operations } });
+  expect(json).toMatchObject({ results: [{ code: "BAD_REQUEST" }, { value: "1" }, { value: "2" }] });
 });

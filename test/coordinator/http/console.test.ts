@@ -94,11 +94,11 @@ test("two coordinators that both believe that the other one leads do not forward
   });
   const [one, two] = [await serveFake(pointing), await serveFake(pointing)];
   other = two.server.address;
-  expect((await one.get("/keys/a", { "x-holdfast-relay": "coordinator" })).status).toBe(307);
+  expect((await one.get("/admin/repair", { "x-holdfast-relay": "coordinator" })).status).toBe(307);
   expect(await frame(one, "standing")).toMatchObject({ role: "standby" });
 });
 
-test("a standby forwards requests of the page to the leader, and redirects other clients", async () => {
+test("a standby forwards requests of the page to the leader, also those under /admin", async () => {
   const cluster = await RestCluster.start(1);
   const standby = await cluster.startStandby();
   const put = (headers: Record<string, string>): Promise<Response> =>
@@ -108,7 +108,8 @@ test("a standby forwards requests of the page to the leader, and redirects other
       body: JSON.stringify({ value: "ä" }),
       redirect: "manual",
     });
-  expect((await put({})).status).toBe(307);
+  expect((await standby.get("/admin/status")).status).toBe(307);
+  expect((await standby.get("/admin/status", { "x-holdfast-relay": "page" })).status).toBe(200);
   const relayed = await put({ "x-holdfast-relay": "page", "if-none-match": "*" });
   expect([relayed.status, (await relayed.json()) as object]).toMatchObject([200, { key: "a/b" }]);
   expect((await cluster.api.get("/keys/a%2Fb")).json).toMatchObject({ value: "ä" });

@@ -2,6 +2,7 @@
 // parser.
 import { connect } from "node:net";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { FROM_COORDINATOR } from "../../../coordinator/http/callers.ts";
 import { ERRORS, type ErrorCode } from "../../../shared/errors.ts";
 import { always, closeAll, serveFake, silent, type Api } from "./rest.ts";
 
@@ -21,7 +22,8 @@ describe("C8: errors of the core", () => {
     );
     for (code of Object.keys(ERRORS) as ErrorCode[]) {
       const { http, retryable, outcome } = ERRORS[code];
-      const { json, headers, status } = await refusing.put("/keys/a", { value: "1" });
+      // Such a request is never forwarded.
+      const { json, headers, status } = await refusing.put("/keys/a", { value: "1" }, FROM_COORDINATOR);
       expect([status, json]).toEqual([
         http,
         expect.objectContaining({ status: http, code, retryable, outcome, detail: "so it is", type: `/docs#${code}` }),

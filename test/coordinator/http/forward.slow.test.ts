@@ -1,4 +1,4 @@
-// The HTTP port of `./runtime up` while another coordinator leads. The oracle is the leader's own
+// The HTTP port of a standby, while another coordinator leads. The oracle is the leader's own
 // port: a client cannot tell the two apart.
 import { once } from "node:events";
 import { request as httpRequest } from "node:http";
@@ -23,16 +23,16 @@ const ledBy = (leaderHttp?: string) => ({
   leaderHttp,
 });
 
-/** A coordinator of `up` whose core gives the answers of a function. */
+/** A coordinator whose core gives the answers of a function. */
 function forwarding(answerTo: (message: RawAnswer) => object | undefined, options = {}) {
   const open: OpenLocal = (answered) => ({
     send: (message) => always(answerTo(message as RawAnswer) ?? NO_LEADER)(answered).send(message),
     close: () => {},
   });
-  return serveFake(open, { forwards: true, ...options });
+  return serveFake(open, options);
 }
 
-/** A coordinator of `up` that takes an address for the leader, once a test has set one. */
+/** A coordinator that takes an address for the leader, once a test has set one. */
 function standbyOf(known: { leader?: string; searches?: number }, options = {}) {
   return forwarding(({ op }) => {
     if (op !== "hello") return NO_LEADER;
@@ -95,7 +95,7 @@ let standby: Api;
 beforeAll(async () => {
   cluster = await RestCluster.start(1);
   leader = cluster.api;
-  standby = await cluster.startStandby({ forwards: true });
+  standby = await cluster.startStandby({ forwardsAdmin: true });
 });
 afterAll(closeAll);
 
@@ -209,21 +209,28 @@ test.each([
 });
 
 test.each([
-  ["PUT", "/keys/a", { value: "1" }],
-  ["POST", "/batch", { operations: [{ op: "get", key: "a" }] }],
+  ["PUT", "/admin/replicas", { replicas: 1 }],
   ["POST", "/admin/stepdown", {}],
 ])("without up, %s %s waits through a handover for its redirect", async (method, path, body) => {
   const refusals = [ledBy(), NO_LEADER, ledBy()];
-  const api = await forwarding(() => refusals.shift() ?? ledBy(leader.server.address), { forwards: false });
+  const api = await forwarding(() => refusals.shift() ?? ledBy(leader.server.address));
   const answer = await api.ask(method, path, { body });
   expect([answer.status, answer.headers.get("location")]).toEqual([307, leader.server.url + path]);
 });
 
-test.each([true, false])("a batch that ran in part is not repeated (forwards: %s)", async (forwards) => {
-  const api = await forwarding(({ key }) => (key === "ran" ? WRITTEN : ledBy(leader.server.address)), { forwards });
+test("a batch that ran in part is not repeated", async () => {
+  const api = await forwarding(({ key }) => (key === "ran" ? WRITTEN : ledBy(leader.server.address)));
   const operations = ["ran", "refused"].map((key) => ({ op: "increment", key }));
   const { json } = await api.ask("POST", "/batch", { body: { operations } });
   expect(json).toMatchObject({ results: [WRITTEN, { code: "NO_LEADER", outcome: "failed" }] });
+});
+
+test("a small request does not queue behind large bodies", async () => {
+  const link = await faultyLink();
+  const api = await standbyOf(link);
+  await api.put("/keys/large?timeoutMs=60000", Buffer.alloc(VALUE_BYTES_MAX_DEFAULT));
+  await api.put("/keys/small?timeoutMs=60000", "1");
+  expect(link.connections()).toBeGreaterThan(1);
 });
 
 test("C8: a write whose answer is lost is retried, and applied once", async () => {

@@ -273,7 +273,7 @@ test("without a leader, a browser gets events that end, and an add is refused", 
   const api = await serveFake(always({ status: "error", code: "NO_LEADER", message: "wait" }));
   const headers = { accept: "text/event-stream" };
   expect(await api.get("/streams/a", headers)).toMatchObject({ status: 200, text: ": wait\nretry: 500\n\n" });
-  const { json } = await api.ask("POST", "/streams/a", { headers, body: {} });
+  const { json } = await api.ask("POST", "/streams/a?timeoutMs=100", { headers, body: {} });
   expect(json).toMatchObject({ status: 503, outcome: "failed" });
 });
 
@@ -289,9 +289,6 @@ test("at a failover, the leader's responses end and resume without a gap, and fo
   for (const { text } of open) expect(text).not.toContain("error");
   expect(await post("moving", "3", { token, server: next })).toEqual({ status: 200, id: 3 });
   expect(await open[1]?.idsUntil(3)).toEqual([1, 2, 3]);
-  await soon(async () => {
-    const { response } = await Events.open("moving", { server: former });
-    expect([response.statusCode, response.headers.location]).toEqual([307, `${next.url}/streams/moving`]);
-  });
-  expect(await (await Events.open("moving", { token, server: next, lastEventId: "2" })).idsUntil(3)).toEqual([3]);
+  for (const server of [former, next])
+    expect(await (await Events.open("moving", { token, server, lastEventId: "2" })).idsUntil(3)).toEqual([3]);
 });

@@ -78,9 +78,9 @@ test.each([
 test("without a leader, a browser gets events that end, and connects again", async () => {
   const refusal = { status: "error", code: "NO_LEADER", message: "nobody\nleads" };
   const api = await serveFake(always(refusal));
-  const answer = await api.get("/watch", { accept: "text/event-stream" });
+  const [answer, plain] = await Promise.all([api.get("/watch", { accept: "text/event-stream" }), api.get("/watch")]);
   expect([answer.status, answer.text]).toEqual([200, ": nobody leads\nretry: 500\n\n"]);
-  expect((await api.get("/watch")).status).toBe(503);
+  expect(plain.status).toBe(503);
 });
 
 test("watches end with their connection, also before their first line, and when pipelined", async () => {
