@@ -1,10 +1,8 @@
 // The instances of the client library that REST runs, which requests lease.
 //
-// - The leader runs it for streams and collections, which are features of the library. Such a
-//   client reaches only this coordinator: when that stops leading, its readers end, and the HTTP
-//   clients reconnect.
-// - A standby runs it for the requests that it forwards. Such a client presents its callers' token
-//   to the leader, and follows a failover.
+// The leader runs it for streams and collections, which are features of the library, and a standby
+// for the requests that it forwards. A client reaches no other process until it finds that this one
+// does not lead. Then it presents its callers' token to the leader, so it follows a failover.
 //
 // The requests of a token share a client, so concurrent adds share a commit, and readers a watch.
 // Large bodies are forwarded by a second client, so that small requests do not queue behind them.
@@ -19,22 +17,21 @@ import { RetryBudget } from "../../../shared/client/requests/retries/retry.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { Grant } from "../../../shared/model/applications.ts";
 import { DEADLINE_MS_DEFAULT } from "../../../shared/limits.ts";
-import type { Credentials } from "../../../shared/net/auth.ts";
 import { LARGE_REQUEST_BYTES } from "../../../shared/net/backpressure.ts";
 import { tokenIn } from "../../../shared/net/http-auth.ts";
 import type { Security } from "../../../shared/net/security.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { clearTimeout, setTimeout } from "../../../shared/process/timers.ts";
 import { localBackend, type OpenLocal } from "../backend.ts";
-import { appOf, callerOf, type Sent, tokenOf } from "../callers.ts";
+import { appOf, callerOf, type Sent } from "../callers.ts";
 import { LocalConnection } from "./local-connection.ts";
 
 /** The seed of every client. It leads, or names the leader. */
 const HERE = "this coordinator";
 /** A client without requests is closed after this time. */
 const IDLE_MS = 10_000;
-/** The deadline of a forwarded request without a `timeoutMs`. A failover takes 1 to 3 s. */
-const FORWARDED_MS_DEFAULT = 5_000;
+/** The deadline of a request without a `timeoutMs`. A failover takes 1 to 3 s. */
+const LEASED_MS_DEFAULT = 5_000;
 
 interface SharedClient extends RetryContext {
   readonly grant: Grant | undefined;
@@ -69,12 +66,7 @@ export class LibraryClients {
 
   /** A client that reaches the leader with the token of the request. */
   forForwarding(request: Sent, bodyBytes: number): Lease {
-    const { tokens, credentials } = this.#security;
-    // A cluster without tokens accepts any text in their place.
-    const token = tokens || appOf(request) ? tokenIn(request.raw.headers.authorization) : undefined;
-    const id = `forwarding ${bodyBytes < LARGE_REQUEST_BYTES ? "small" : "large"} ${token}`;
-    const client = this.#clients.get(id) ?? this.#add(id, request, { token, tls: credentials.tls });
-    const lease = this.#lease(id, client, FORWARDED_MS_DEFAULT);
+    const lease = this.#lease(request, bodyBytes < LARGE_REQUEST_BYTES ? "small" : "large");
     this.#forwarded.set(request.raw, lease);
     return lease;
   }
@@ -100,11 +92,14 @@ export class LibraryClients {
   async #atLeader(request: Sent): Promise<Lease> {
     // Only a leader answers this. The client library would wait for one, and hide where it is.
     await localBackend(this.#open).call<"ops">({ op: "ops" });
-    const id = `leading ${tokenOf(request)}`;
-    return this.#lease(id, this.#clients.get(id) ?? this.#add(id, request, undefined), DEADLINE_MS_DEFAULT);
+    return this.#lease(request, "small");
   }
 
-  #lease(id: string, client: SharedClient, timeoutMs: number): Lease {
+  #lease(request: Sent, size: "small" | "large"): Lease {
+    // A cluster without tokens accepts any text in their place.
+    const token = this.#security.tokens || appOf(request) ? tokenIn(request.raw.headers.authorization) : undefined;
+    const id = `${size} ${token}`;
+    const client = this.#clients.get(id) ?? this.#add(id, request, token);
     const ending = new AbortController();
     clearTimeout(client.idle);
     client.leases.add(ending);
@@ -112,19 +107,24 @@ export class LibraryClients {
       client.leases.delete(ending);
       if (client.leases.size === 0) client.idle = setTimeout(() => void this.#remove(id, client), IDLE_MS).unref();
     });
-    return { client, ending, timeoutMs };
+    return { client, ending, timeoutMs: LEASED_MS_DEFAULT };
   }
 
-  /** @param credentials For other processes. Undefined: the client reaches only this one. */
-  #add(id: string, request: Sent, credentials: Credentials | undefined): SharedClient {
+  #add(id: string, request: Sent, token: string | undefined): SharedClient {
+    const credentials = { token, tls: this.#security.credentials.tls };
     const { identity, grant } = callerOf(request) ?? {};
     const caller = grant && identity && { peer: "REST", identity };
     const connect = async (): Promise<LocalConnection> => new LocalConnection(this.#open, caller);
+    // Once false, it stays so: a session over TCP may lead back here.
+    let staysHere: boolean | undefined;
     const open: OpenSession = async (address, options) => {
-      if (address !== HERE && credentials) return await openSession(address, { ...options, credentials });
-      if (address !== HERE) throw new KvError("NODE_UNREACHABLE", `REST only uses ${HERE}`);
+      if (address !== HERE && staysHere) throw new KvError("NODE_UNREACHABLE", `not needed while ${HERE} leads`);
+      if (address !== HERE) {
+        staysHere = false;
+        return await openSession(address, { ...options, credentials });
+      }
       const session = await openSession(address, { ...options, connect });
-      if (session.hello.role !== "leader" && !credentials) endLeases(client, `${HERE} no longer leads; try again`);
+      staysHere = staysHere !== false && session.hello.role === "leader";
       return session;
     };
     const finder = new LeaderFinder([HERE], {}, open);

@@ -278,17 +278,26 @@ test("without a leader, a browser gets events that end, and an add is refused", 
 });
 
 // It swaps the roles of the two coordinators, so it comes last.
-test("at a failover, the leader's responses end and resume without a gap, and forwarded ones continue", async () => {
+test("at a failover, adds and readers continue at both coordinators", async () => {
   const [former, next] = [team.leader, team.standby];
   const token = team.tokens.blog;
   const open = [await Events.open("moving", { token }), await Events.open("moving", { token, server: next })];
   await filled("blog/moving", 2);
   for (const events of open) await events.idsUntil(2);
-  await team.session.call({ op: "stepdown" });
-  await open[0]?.ended;
-  for (const { text } of open) expect(text).not.toContain("error");
-  expect(await post("moving", "3", { token, server: next })).toEqual({ status: 200, id: 3 });
-  expect(await open[1]?.idsUntil(3)).toEqual([1, 2, 3]);
-  for (const server of [former, next])
-    expect(await (await Events.open("moving", { token, server, lastEventId: "2" })).idsUntil(3)).toEqual([3]);
+  const ids = [1, 2];
+  const done = new AbortController();
+  const addUntilDone = async (): Promise<void> => {
+    while (!done.signal.aborted) {
+      const id = ids.push(ids.length + 1);
+      expect(await post("moving", "0", { token, server: former })).toEqual({ status: 200, id });
+    }
+  };
+  await Promise.all([addUntilDone(), team.session.call({ op: "stepdown" }).finally(() => done.abort())]);
+  const id = ids.push(ids.length + 1);
+  expect(await post("moving", "0", { token, server: next })).toEqual({ status: 200, id });
+  for (const events of open) expect(await events.idsUntil(id)).toEqual(ids);
+  for (const server of [former, next]) {
+    const resumed = await Events.open("moving", { token, server, lastEventId: "2" });
+    expect(await resumed.idsUntil(id)).toEqual(ids.slice(2));
+  }
 });
