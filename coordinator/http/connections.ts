@@ -11,10 +11,12 @@ import { KvError } from "../../shared/errors.ts";
 import type { Address } from "../../shared/model/address.ts";
 import { preferAccepts } from "../../shared/net/accepting.ts";
 import { BACKLOG } from "../../shared/net/listener.ts";
-import { clearInterval, clearTimeout, setInterval, setTimeout } from "../../shared/process/timers.ts";
+import { clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } from "../../shared/process/timers.ts";
 import { rawProblem } from "./answers.ts";
 
 const END_STREAMS_MS = 20;
+/** For a request that is on its way when the server closes, and for the last answers. */
+const LINGER_MS = 100;
 
 export class HttpConnections {
   /** The latest response of each connection. Undefined before its first request. */
@@ -70,19 +72,40 @@ export class HttpConnections {
    * Graceful shutdown: closes the server once all open requests are answered, or after `drainMs`.
    *
    * Node.js alone would wait for unused and keep-alive connections, and for endless event streams.
+   * @param giveUp Called after `drainMs`, while errors can still be sent.
    */
-  async close(app: FastifyInstance, drainMs: number): Promise<void> {
+  async close(app: FastifyInstance, drainMs: number, giveUp: () => void): Promise<void> {
     this.#isClosing = true;
-    const late = setTimeout(() => app.server.closeAllConnections(), drainMs);
-    for (const [socket, response] of this.#latest) {
-      if (response === undefined) socket.destroy();
-      else if (!response.closed) closeAfter(response, socket);
-    }
+    let late = setTimeout(() => {
+      giveUp();
+      late = setTimeout(() => app.server.closeAllConnections(), LINGER_MS);
+    }, drainMs);
+    const idle = this.#closeIdleSoon(app);
+    for (const [socket, response] of this.#latest) if (response?.writableEnded === false) closeAfter(response, socket);
     // Repeated, because an open request can still begin a stream.
     const ending = setInterval(() => this.#endEventStreams(), END_STREAMS_MS);
     await Promise.all([app.close(), ...this.#others.map((other) => new Promise((resolve) => other.close(resolve)))]);
     clearInterval(ending);
+    clearTimeout(idle);
     clearTimeout(late);
+  }
+
+  /**
+   * Node.js would close idle connections together with the port. A busy client has sent its next
+   * request by then, and a reset would leave the outcome unknown.
+   */
+  #closeIdleSoon({ server }: FastifyInstance): NodeJS.Timeout {
+    const closeUsed = server.closeIdleConnections.bind(server);
+    server.closeIdleConnections = () => {};
+    const closeAll = (): void => {
+      closeUsed();
+      for (const [socket, response] of this.#latest) {
+        if (response === undefined) socket.destroy();
+        else if (!response.closed) closeAfter(response, socket);
+      }
+    };
+    // After a stall, timers run before the input is read.
+    return setTimeout(() => setImmediate(closeAll), LINGER_MS);
   }
 
   #endEventStreams(): void {

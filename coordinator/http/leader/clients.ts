@@ -85,6 +85,11 @@ export class LibraryClients {
     throw client.finder.noLeader(`searched for ${waitMs} ms`);
   }
 
+  /** Makes the open requests end with an error that has their outcome. */
+  endRequests(): void {
+    for (const client of this.#clients.values()) endLeases(client);
+  }
+
   async close(): Promise<void> {
     await Promise.all([...this.#clients].map(([id, client]) => this.#remove(id, client)));
   }
@@ -134,13 +139,13 @@ export class LibraryClients {
   }
 
   async #remove(id: string, client: SharedClient): Promise<void> {
-    endLeases(client, `${HERE} is stopping`);
+    endLeases(client);
     clearTimeout(client.idle);
     this.#clients.delete(id);
     await (client.kv ?? client.finder).close();
   }
 }
 
-function endLeases({ leases }: SharedClient, why: string): void {
-  for (const ending of leases) ending.abort(new KvError("NO_LEADER", why));
+function endLeases({ leases }: SharedClient): void {
+  for (const ending of leases) ending.abort(new KvError("NO_LEADER", `${HERE} is stopping`));
 }

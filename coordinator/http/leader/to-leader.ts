@@ -84,6 +84,7 @@ async function retried(
   } catch (thrown) {
     const error = thrown as KvError;
     place?.leave(error.outcome === "unknown" || isAboutKey(error) ? "effect" : "none");
+    if (error.code === "CANCELLED" && ending.signal.aborted) throw ending.signal.reason;
     // The library's text does not name the key.
     if (message.op === "get" && error.code === "NOT_FOUND") throw new KvError(error.code, `no value under "${key}"`);
     throw failureOf(message, error);

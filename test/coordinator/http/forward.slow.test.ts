@@ -290,6 +290,18 @@ test.each([
   expect((await leader.get("/keys?limit=1000")).text).not.toContain("abandoned");
 });
 
+test.each([
+  ["PUT", "/keys/a"],
+  ["POST", "/streams/a"],
+])("%s %s is answered if the port closes while it waits for a leader", async (method, path) => {
+  const known: Parameters<typeof standbyOf>[0] = {};
+  const api = await standbyOf(known);
+  const waiting = api.ask(method, `${path}?timeoutMs=60000`, { body: { value: "1" } });
+  await soon(() => expect(known.searches).toBeGreaterThan(0));
+  const [{ json }] = await Promise.all([waiting, api.server.close()]);
+  expect(json).toMatchObject({ status: 503, outcome: "failed", retryable: true });
+});
+
 longTest("bodies beyond 256 MiB are refused while they wait for a leader", async () => {
   const valueBytesMax = VALUE_BYTES_MAX_CEILING;
   const api = await standbyOf({}, { valueBytesMax });

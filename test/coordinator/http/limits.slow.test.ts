@@ -120,6 +120,17 @@ test("closing waits for open requests, refuses new ones, and does not wait for i
   await closed;
 });
 
+test("closing answers a request that is on its way over an idle connection", async () => {
+  const api = await serveFake(always(ANSWER), { timeouts: GENEROUS });
+  const { socket, ended } = dial(api);
+  socket.write("GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n");
+  await once(socket, "data");
+  const closed = api.server.close();
+  socket.write("DELETE /keys/a HTTP/1.1\r\nHost: localhost\r\n\r\n");
+  expect(await ended).toContain('"key":"a"');
+  await closed;
+});
+
 test("a refusal of a port that is closing says so, too", async () => {
   const api = await serveFake(always(ANSWER), { timeouts: GENEROUS });
   const { socket, ended } = dial(api);
