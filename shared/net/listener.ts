@@ -39,6 +39,8 @@ export interface Listener {
   readonly port: number;
   /** The open connections. Always up to date. */
   readonly connections: ReadonlySet<NdjsonConnection>;
+  /** The limit in force, which that of open files may have lowered. */
+  readonly connectionsMax: number;
   /** Stops accepting, flushes and closes all connections. Takes at most about a second. */
   close(): Promise<void>;
 }
@@ -69,7 +71,7 @@ export async function listen(
     stop();
     return (closing ??= acceptor.closeAll());
   };
-  return { host, port, connections: acceptor.served, close };
+  return { host, port, connections: acceptor.served, connectionsMax: limit.connectionsMax, close };
 }
 
 /** `stop` frees the port. */
