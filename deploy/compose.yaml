@@ -2,8 +2,8 @@
 # how to start and update them.
 #
 # Every request needs the token. There is no TLS, hence --insecure: all traffic stays on this
-# machine's bridge network. Only HTTP and the Redis port are published, on localhost. A standby
-# redirects REST requests to the leader's name, which only containers can resolve. So ask the leader.
+# machine's bridge network. Only HTTP and the Redis port are published, on localhost. Either
+# coordinator serves REST. A standby redirects /admin, to a name that only containers can resolve.
 name: holdfast
 
 x-holdfast: &holdfast
