@@ -1,0 +1,111 @@
+// The three machines of deploy/README.md as real processes on one core, with a token and TLS. db1
+// and db2 have a coordinator and a node, and db3 a node. The Redis port runs beside its application.
+import assert from "node:assert/strict";
+import fs from "node:fs";
+import path from "node:path";
+import type { TlsMaterial } from "../../../shared/net/sockets.ts";
+import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
+import { type Authority, materialOf } from "../certificates.ts";
+import { soon } from "../polling.ts";
+import { freePortRange } from "../ports.ts";
+import { killProcess, type NodeProcess, startProgram } from "./node-process.ts";
+
+export const TOKEN = "the-token-of-three-machines";
+
+export type Machine = 1 | 2 | 3;
+export type Unit = "node" | "coordinator";
+
+const PORT_OFFSETS = { node: 0, coordinator: 3, http: 5, redis: 7 };
+const PORTS = 8;
+
+/** In the order in which systemd starts them. */
+export function unitsOf(machine: Machine): Unit[] {
+  return machine === 3 ? ["node"] : ["node", "coordinator"];
+}
+
+export class Machines {
+  /** The folder of the release that processes start with. Undefined: this one. */
+  build: string | undefined;
+  readonly tls: TlsMaterial;
+  readonly #folder: string;
+  readonly #firstPort: number;
+  readonly #security: readonly string[];
+  readonly #running = new Map<string, NodeProcess>();
+
+  private constructor(folder: string, firstPort: number, authority: Authority) {
+    const files = authority.issue();
+    this.#folder = folder;
+    this.#firstPort = firstPort;
+    this.tls = materialOf(files);
+    this.#security = ["--token-file", "token", "--tls-ca", files.ca, "--tls-cert", files.cert, "--tls-key", files.key];
+    fs.writeFileSync(path.join(folder, "token"), TOKEN, { mode: 0o600 });
+  }
+
+  static async start(folder: string, authority: Authority, build?: string): Promise<Machines> {
+    const machines = new Machines(folder, await freePortRange(PORTS), authority);
+    machines.build = build;
+    await Promise.all(([1, 2, 3] as const).map((machine) => machines.start(machine, "node")));
+    await machines.start(1, "coordinator");
+    await machines.#untilCreated();
+    await machines.start(2, "coordinator");
+    await machines.wait();
+    return machines;
+  }
+
+  portOf(kind: keyof typeof PORT_OFFSETS, machine: Machine = 1): number {
+    return this.#firstPort + PORT_OFFSETS[kind] + machine - 1;
+  }
+
+  get coordinators(): string[] {
+    return ([1, 2] as const).map((machine) => `127.0.0.1:${this.portOf("coordinator", machine)}`);
+  }
+
+  async start(machine: Machine, unit: Unit): Promise<void> {
+    const started = unit === "node" ? this.#startNode(machine) : this.#startCoordinator(machine);
+    this.#running.set(`${unit} ${machine}`, started);
+    await started.ready;
+  }
+
+  async stop(machine: Machine, unit: Unit, signal: NodeJS.Signals = "SIGTERM"): Promise<void> {
+    await killProcess(this.#running.get(`${unit} ${machine}`) as NodeProcess, signal);
+  }
+
+  async startRedis(): Promise<void> {
+    await this.#serve("runtime", `redis --port ${this.portOf("redis")} --connect ${this.coordinators.join()}`).ready;
+  }
+
+  /** Runs `status --wait`. @returns the machine of the leader */
+  async wait(): Promise<Machine> {
+    const { leader } = await this.#status("--wait");
+    return (this.coordinators.indexOf(leader?.address ?? "") + 1) as Machine;
+  }
+
+  async #untilCreated(): Promise<void> {
+    await soon(async () => assert.equal((await this.#status()).nodes.length, 3));
+  }
+
+  async #status(...options: string[]): Promise<StatusAnswer> {
+    const words = ["status", ...options, "--json", "--connect", this.coordinators.join(), ...this.#security];
+    const { code, stdout } = await startProgram("runtime", words, this.#folder).ended;
+    assert.equal(code, 0, stdout);
+    return JSON.parse(stdout) as StatusAnswer;
+  }
+
+  #startNode(machine: Machine): NodeProcess {
+    const own = `${this.portOf("node", machine)} --data-dir db${machine}/node --id db${machine} --zone z${machine}`;
+    return this.#serve("node_server", [own, ...this.coordinators].join(" --join "));
+  }
+
+  #startCoordinator(machine: Machine): NodeProcess {
+    const ports = `--port ${this.portOf("coordinator", machine)} --http ${this.portOf("http", machine)}`;
+    const own = `serve ${ports} --cluster-file db${machine}/cluster.json${machine === 1 ? " --create" : ""}`;
+    const nodes = ([1, 2, 3] as const).map((other) => `127.0.0.1:${this.portOf("node", other)}`);
+    return this.#serve("runtime", [own, ...nodes].join(" --join "));
+  }
+
+  #serve(program: "node_server" | "runtime", line: string): NodeProcess {
+    const [, core = "0"] = /Cpus_allowed_list:\s*(\d+)/.exec(fs.readFileSync("/proc/self/status", "utf8")) ?? [];
+    const words = [...line.split(" "), ...this.#security];
+    return startProgram(program, words, this.#folder, ["taskset", "--cpu-list", core], this.build);
+  }
+}
