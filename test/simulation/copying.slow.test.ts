@@ -173,6 +173,29 @@ test.each([
   expect(cluster.errors).toEqual([]);
 });
 
+test("a slow node delays only the slots that it holds or receives", () => {
+  const othersMovedAfterMs = (delayMs: number | undefined): number => {
+    const cluster = new Cluster(6, { slots: 96 }).write();
+    const { world } = cluster;
+    world.network.intercept = ({ from, to }) => (from === at("n1") || to === at("n1") ? delayMs : undefined);
+    world.crashNode(at("n2"));
+    world.runFor(4_000);
+    const startedAt = world.timers.now;
+    const has = (slot: number, node: string): boolean => cluster.state.slots[slot]!.members.some((id) => id === node);
+    let left = [...cluster.state.slots.keys()].filter((slot) => has(slot, "n2"));
+    let lastMs = 0;
+    world.request({ op: "removenode", node: "n2" }, () => undefined);
+    while (left.length > 0 && world.timers.now < startedAt + 300_000) {
+      world.runFor(100);
+      if (left.some((slot) => !has(slot, "n2") && !has(slot, "n1"))) lastMs = world.timers.now - startedAt;
+      left = left.filter((slot) => has(slot, "n2"));
+    }
+    expect(left).toEqual([]);
+    return lastMs;
+  };
+  expect(othersMovedAfterMs(200)).toBeLessThan(1.5 * othersMovedAfterMs(undefined));
+});
+
 test("the pace scales the rate, and 100 is as fast as an idle cluster", () => {
   const rateAt = (percent: number | "idle"): number => {
     const cluster = new Cluster(3);

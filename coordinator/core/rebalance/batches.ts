@@ -4,7 +4,10 @@
 // at a time, and each node takes part in a few routes at a time. So a larger cluster copies faster,
 // and a slow or failing route delays only its own slots. Routes with little data share a batch,
 // because every batch costs a change of the cluster state.
+//
+// The slots of a slow node come last. Cutovers take turns, and each of theirs waits for that node.
 
+import { majority } from "../../../shared/model/cluster-state.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { Epoch } from "../epoch.ts";
 import type { Work } from "../work.ts";
@@ -24,6 +27,8 @@ const FAILURES_MAX = 3;
 interface Route {
   /** Such as `from A` and `to B`. Empty for the slots that only lose members. */
   readonly ends: readonly string[];
+  /** Whether a slow node holds or receives its slots. */
+  readonly isSlow: boolean;
   /** The moves that no batch has taken. */
   left: Move[];
   isRunning: boolean;
@@ -87,11 +92,14 @@ export class Batches {
   /** The free route whose nodes are least busy. If it has little data, also others like it. */
   #nextRoutes(): Route[] {
     const busy = ({ ends }: Route): number => Math.max(0, ...ends.map((end) => this.#running.get(end) ?? 0));
-    const isFree = (route: Route): boolean =>
-      !route.isRunning && route.left.length > 0 && route.failures < FAILURES_MAX && busy(route) < NODE_BATCHES_MAX;
+    const open = this.#routes.filter(
+      ({ isRunning, left, failures }) => isRunning || (left.length > 0 && failures < FAILURES_MAX),
+    );
+    const fast = open.filter(({ isSlow }) => !isSlow);
+    const free = (fast.length > 0 ? fast : open).filter((route) => !route.isRunning && busy(route) < NODE_BATCHES_MAX);
     const chosen: Route[] = [];
     let keys = 0;
-    for (const route of this.#routes.filter(isFree).sort((one, other) => busy(one) - busy(other))) {
+    for (const route of free.sort((one, other) => busy(one) - busy(other))) {
       const own = route.left.reduce((sum, { slot }) => sum + this.#sizeOf(slot).keys, 0);
       if (chosen.length > 0 && keys + own > SHARED_KEYS_MAX) continue;
       chosen.push(route);
@@ -111,6 +119,8 @@ export function* planRoutes(
 ): Work<Route[]> {
   const routes = new Map<string, Route>();
   const sent = new Map<NodeId, number>();
+  const up = epoch.peers.all().filter((peer) => peer.up);
+  const slow = up.filter((peer) => peer.isSlowerThan(up, majority(up.length), epoch.timers.now));
   for (const move of moves) {
     const { slot } = move;
     const { members } = epoch.slot(slot);
@@ -121,8 +131,10 @@ export function* planRoutes(
     const [source] = sources.sort((one, other) => cost(one) - cost(other));
     if (source !== undefined) sent.set(source, (sent.get(source) ?? 0) + targets.length * sizeOf(slot).keys);
     const ends = [...(source === undefined ? [] : [`from ${source}`]), ...targets.map((id) => `to ${id}`)];
-    const route = routes.get(ends.join()) ?? { ends, left: [], isRunning: false, failures: 0 };
-    routes.set(ends.join(), route);
+    const isSlow = slow.some(({ id }) => members.includes(id) || targets.includes(id));
+    const name = [...ends, isSlow].join();
+    const route = routes.get(name) ?? { ends, isSlow, left: [], isRunning: false, failures: 0 };
+    routes.set(name, route);
     route.left.push({ ...move, source });
     yield 1;
   }
