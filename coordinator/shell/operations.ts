@@ -23,11 +23,16 @@ export function progressText(status: OperationStatus): string {
   return parts.join(", ");
 }
 
-/** Estimated from the slots that have moved so far. Undefined at the beginning. */
+/**
+ * Undefined at the beginning. Keys and slots count equally, because concurrent batches can copy most
+ * keys before their first slots move.
+ */
 export function timeLeftMs(status: OperationStatus): number | undefined {
-  const { slotsMoved, slotsTotal, elapsedMs } = status;
+  const { slotsMoved, slotsTotal, keysMoved, keysTotal, elapsedMs } = status;
   if (slotsMoved === 0 || elapsedMs < ESTIMATE_AFTER_MS || slotsMoved >= slotsTotal) return undefined;
-  const leftMs = (elapsedMs * (slotsTotal - slotsMoved)) / slotsMoved;
+  const slotsDone = slotsMoved / slotsTotal;
+  const done = keysTotal > 0 ? (slotsDone + Math.min(1, keysMoved / keysTotal)) / 2 : slotsDone;
+  const leftMs = elapsedMs / done - elapsedMs;
   return leftMs < 1_000 ? 1_000 : Math.round(leftMs / 1_000) * 1_000;
 }
 

@@ -1,4 +1,6 @@
 import { expect, test } from "vitest";
+import { timeLeftMs } from "../../../../coordinator/shell/operations.ts";
+import type { OperationStatus } from "../../../../shared/protocol/rebalance-messages.ts";
 import { FakeCluster } from "../fake-cluster.ts";
 import { runLines, runWords } from "../run-shell.ts";
 
@@ -11,4 +13,13 @@ test.each(["0", "101", "1.5", "fast", "-1", ""])("--pace %j is wrong usage, and 
   const cluster = new FakeCluster();
   expect((await runWords(["ops", "--pace", typed], { cluster })).status).toBe(2);
   expect(cluster.received).toEqual([]);
+});
+
+test.each([
+  [750, 1_000, 15_000],
+  [1_200, 1_000, 9_000],
+  [0, 0, 190_000],
+])("with a twentieth of the slots and %i of %i keys after 10 s, %i ms are left", (keysMoved, keysTotal, leftMs) => {
+  const status = { slotsMoved: 5, slotsTotal: 100, keysMoved, keysTotal, elapsedMs: 10_000 };
+  expect(timeLeftMs(status as OperationStatus)).toBe(leftMs);
 });

@@ -14,9 +14,12 @@ export function isOpen({ phase }) {
   return !ENDED.includes(phase);
 }
 
-/** The remaining time in ms at the average speed so far. Undefined if nothing has moved yet. */
-export function timeLeft({ slotsMoved, slotsTotal, elapsedMs }) {
-  return slotsMoved === 0 ? undefined : (elapsedMs / slotsMoved) * (slotsTotal - slotsMoved);
+/** The remaining time in ms, as the shell estimates it. Undefined if nothing has moved yet. */
+export function timeLeft({ slotsMoved, slotsTotal, keysMoved, keysTotal, elapsedMs }) {
+  if (slotsMoved === 0) return undefined;
+  const slotsDone = slotsMoved / slotsTotal;
+  const done = keysTotal > 0 ? (slotsDone + Math.min(1, keysMoved / keysTotal)) / 2 : slotsDone;
+  return elapsedMs / done - elapsedMs;
 }
 
 export function showOperations(operations) {
