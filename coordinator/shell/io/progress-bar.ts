@@ -3,6 +3,7 @@
 import cliProgress from "cli-progress";
 import type { OperationStatus } from "../../../shared/protocol/rebalance-messages.ts";
 import { progressText } from "../operations.ts";
+import { truncate } from "../text.ts";
 
 export interface ProgressBar {
   update(status: OperationStatus): void;
@@ -17,12 +18,13 @@ const BAR_CELLS = 16;
 /** Carriage return, and erase to the end of the line. */
 const LINE_START = "\r\u001b[K";
 
-export function progressBar(terminal: NodeJS.WritableStream): ProgressBar {
+export function progressBar(terminal: NodeJS.WritableStream & { readonly columns?: number }): ProgressBar {
   let bar: cliProgress.SingleBar | undefined;
   let hasNote = false;
   return {
     note: (text) => {
-      terminal.write(`${LINE_START}${text}`);
+      // Only the last row of a wrapped line would be erased.
+      terminal.write(LINE_START + truncate(text, (terminal.columns || Infinity) - 1));
       hasNote = true;
     },
     update: (status) => {
