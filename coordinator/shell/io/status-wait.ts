@@ -12,6 +12,7 @@ import type { CoordinatorConnection } from "./connection.ts";
 import type { ShellOptions } from "./options.ts";
 
 const POLL_MS = 250;
+const SHOWN_MAX = 3;
 /** A poll gets this long even at the limit, so that it can name a process that hangs. */
 const POLL_MS_MIN = 2 * STEADY_MS;
 
@@ -75,8 +76,9 @@ async function standsBy(address: string, { leader }: StatusAnswer, connect: Wait
   }
 }
 
-function summary([first = "", ...others]: readonly string[]): string {
-  return others.length === 0 ? first : `${first} (and ${others.length} more)`;
+function summary(obstacles: readonly string[]): string {
+  const shown = obstacles.slice(0, SHOWN_MAX).join(", and ");
+  return obstacles.length > SHOWN_MAX ? `${shown} (and ${obstacles.length - SHOWN_MAX} more)` : shown;
 }
 
 function timedOut(seconds: number, obstacles: readonly string[]): KvError {

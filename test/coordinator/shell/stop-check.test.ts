@@ -78,6 +78,13 @@ test("at its limit, the command names what is missing", async () => {
   });
 });
 
+test("the command names a missing node beside the missing standby", async () => {
+  const cluster = threeNodes();
+  cluster.status = () => ({ ...withA({ keys: null }), standbys: [] });
+  const { errors } = await runWords(["status", "--wait", "1"], { cluster });
+  expect(errors).toContain("after 1 s, there is no standby, and node A does not answer;");
+});
+
 test("a wrong token ends the wait, whose seconds may be left out before another option", async () => {
   const connect = (): Promise<never> => Promise.reject(new KvError("UNAUTHORIZED", "wrong token"));
   const { output } = await runWords(["status", "--wait", "--json"], { connect });
