@@ -5,21 +5,18 @@
 
 import { accessSync, constants } from "node:fs";
 import { BlockList, isIPv6 } from "node:net";
+import path from "node:path";
 import type { Command } from "commander";
 import { isAppToken } from "../model/applications.ts";
-import { type Credentials, parseTokens, TokenSet } from "./auth.ts";
+import { type Credentials, parseOptionalTokens, parseTokens, TokenSet } from "./auth.ts";
 import { secretText } from "../model/secret-file.ts";
+import { mayExist, type SecretPaths, secretsDirectory, withSecretsOf } from "./secrets-directory.ts";
 import { TlsFiles } from "./tls-files.ts";
 import { readFileSync, statSync } from "../process/stat-calls.ts";
 
-export interface SecurityFlags {
-  /** Tokens of admins. Has priority over the variable HOLDFAST_TOKEN. */
-  readonly tokenFile?: string;
+export interface SecurityFlags extends SecretPaths {
   /** Tokens that may only read. */
   readonly readTokenFile?: string;
-  readonly tlsCert?: string;
-  readonly tlsKey?: string;
-  readonly tlsCa?: string;
   /** Allow other machines to connect without a token or without TLS. */
   readonly insecure?: boolean;
 }
@@ -34,10 +31,8 @@ export interface Security {
   readonly tlsFiles?: TlsFiles | undefined;
   /** For the operator: other users of the machine can read a secret. */
   readonly warning?: string | undefined;
-  /**
-   * The file or variable that has an application's token. A client may present one, a server not.
-   */
-  readonly appTokenIn?: string | undefined;
+  /** Why these secrets cannot start a server. They are enough for a process that only connects. */
+  readonly serverProblem?: string | undefined;
 }
 
 /** No tokens, no TLS. */
@@ -72,20 +67,23 @@ export function securityArguments(flags: SecurityFlags): string[] {
 
 /** @throws Error; its message never contains a token */
 export function loadSecurity(flags: SecurityFlags, environment: NodeJS.ProcessEnv): Security {
-  const admin = adminTokens(flags, environment["HOLDFAST_TOKEN"]);
-  const read = flags.readTokenFile === undefined ? [] : readTokens(flags.readTokenFile);
-  if (admin.length === 0 && read.length > 0)
+  const inEnvironment = environment["HOLDFAST_TOKEN"];
+  const directory = secretsDirectory(environment);
+  const paths = directory === undefined ? flags : withSecretsOf(directory, flags, Boolean(inEnvironment));
+  const admin = adminTokens(paths, inEnvironment, directory);
+  const read = readOnlyTokens(flags, directory);
+  const isOpen = admin.tokens.length === 0;
+  if (isOpen && flags.readTokenFile !== undefined)
     throw new Error("--read-token-file needs --token-file: without it, every client has full access");
-  const tlsFiles = loadTlsFiles(flags);
+  const tlsFiles = loadTlsFiles(paths);
   tlsFiles?.watch();
   return {
-    credentials: { token: admin[0], tls: tlsFiles },
+    credentials: { token: admin.tokens[0], tls: tlsFiles },
     tlsFiles,
-    tokens: admin.length === 0 ? undefined : new TokenSet({ admin, read }),
+    tokens: isOpen ? undefined : new TokenSet({ admin: admin.tokens, read: read.tokens }),
     insecure: flags.insecure === true,
-    warning: warningAbout([flags.tokenFile, flags.readTokenFile, flags.tlsKey]),
-    ...(admin.some(isAppToken) && { appTokenIn: flags.tokenFile ?? "HOLDFAST_TOKEN" }),
-    ...(read.some(isAppToken) && { appTokenIn: flags.readTokenFile }),
+    warning: warningAbout([admin.file, read.file, paths.tlsKey]),
+    serverProblem: serverProblemOf(read) ?? serverProblemOf(admin),
   };
 }
 
@@ -108,13 +106,12 @@ function isWorldReadable(file: string): boolean {
 }
 
 /**
- * Every server calls this before it listens. Refuses an application's token as its own, and refuses
+ * Every server calls this before it listens. Refuses secrets that only suit a client, and refuses
  * to let other machines connect without a token and TLS, unless `--insecure` was given.
  * @throws Error
  */
-export function checkBind(host: string, { tokens, credentials, insecure, appTokenIn }: Security): void {
-  if (appTokenIn !== undefined)
-    throw new Error(`${appTokenIn} has an application's token, which cannot start a server; use the admin token`);
+export function checkBind(host: string, { tokens, credentials, insecure, serverProblem }: Security): void {
+  if (serverProblem !== undefined) throw new Error(serverProblem);
   if (insecure || isLoopback(host) || (tokens !== undefined && credentials.tls !== undefined)) return;
   const missing = [
     ...(tokens === undefined ? ["a token (--token-file)"] : []),
@@ -133,13 +130,43 @@ export function isLoopback(host: string): boolean {
   return host === "localhost" || LOOPBACK.check(host, isIPv6(host) ? "ipv6" : "ipv4");
 }
 
-function adminTokens({ tokenFile }: SecurityFlags, inEnvironment: string | undefined): string[] {
-  if (tokenFile !== undefined) return readTokens(tokenFile);
-  return inEnvironment === undefined || inEnvironment === "" ? [] : parseTokens(inEnvironment, "HOLDFAST_TOKEN");
+interface LoadedTokens {
+  readonly tokens: readonly string[];
+  readonly file?: string;
+  readonly serverProblem?: string;
 }
 
-function readTokens(file: string): string[] {
-  return parseTokens(readSecretFile(file, "token file"), file);
+function adminTokens(
+  { tokenFile }: SecretPaths,
+  inEnvironment: string | undefined,
+  directory: string | undefined,
+): LoadedTokens {
+  if (tokenFile !== undefined) return loadTokens(tokenFile, parseTokens);
+  if (inEnvironment) return { tokens: parseTokens(inEnvironment, "HOLDFAST_TOKEN") };
+  if (directory === undefined) return { tokens: [] };
+  const advice = `copy the cluster's admin token to ${path.join(directory, "token")}`;
+  return { tokens: [], serverProblem: `with HOLDFAST_SECRETS, a server needs a token; ${advice}` };
+}
+
+/** The directory's file may be missing or empty, and only a server has to be able to read it. */
+function readOnlyTokens({ readTokenFile }: SecurityFlags, directory: string | undefined): LoadedTokens {
+  if (readTokenFile !== undefined) return loadTokens(readTokenFile, parseTokens);
+  if (directory === undefined) return { tokens: [] };
+  const file = path.join(directory, "read-token");
+  try {
+    return mayExist(file) ? loadTokens(file, parseOptionalTokens) : { tokens: [], file };
+  } catch (error) {
+    return { tokens: [], serverProblem: (error as Error).message };
+  }
+}
+
+function loadTokens(file: string, parse: typeof parseTokens): LoadedTokens {
+  return { tokens: parse(readSecretFile(file, "token file"), file), file };
+}
+
+function serverProblemOf({ tokens, file = "HOLDFAST_TOKEN", serverProblem }: LoadedTokens): string | undefined {
+  if (!tokens.some(isAppToken)) return serverProblem;
+  return `${file} has an application's token, which cannot start a server; use the admin token`;
 }
 
 function loadTlsFiles({ tlsCa, tlsCert, tlsKey }: SecurityFlags): TlsFiles | undefined {

@@ -55,7 +55,7 @@ export class TlsFiles implements TlsMaterial {
   ca: string;
   cert: string;
   key: string;
-  readonly #paths: TlsPaths;
+  readonly paths: TlsPaths;
   /** Paths that can be read only once, such as `<(command)`. */
   readonly #pipes: ReadonlySet<string>;
   #chain: Chain;
@@ -76,7 +76,7 @@ export class TlsFiles implements TlsMaterial {
    */
   constructor(paths: TlsPaths, material: TlsMaterial) {
     this.#chain = inspectChain(material);
-    this.#paths = paths;
+    this.paths = paths;
     this.#pipes = new Set(Object.values(paths).filter((path) => !statSync(path).isFile()));
     this.#seen = material;
     this.ca = material.ca;
@@ -120,7 +120,7 @@ export class TlsFiles implements TlsMaterial {
 
   async #read(): Promise<TlsMaterial> {
     const read = async (name: keyof TlsMaterial): Promise<string> =>
-      this.#pipes.has(this.#paths[name]) ? this[name] : await readText(this.#paths[name]);
+      this.#pipes.has(this.paths[name]) ? this[name] : await readText(this.paths[name]);
     return { ca: await read("ca"), cert: await read("cert"), key: await read("key") };
   }
 
@@ -152,13 +152,13 @@ export class TlsFiles implements TlsMaterial {
     if (expiresAt - now >= EXPIRY_WARNING_MS) return;
     if (this.#reminded?.hadExpired === hasExpired && Math.abs(now - this.#reminded.at) < REMINDER_MS) return;
     this.#reminded = { at: now, hadExpired: hasExpired };
-    const file = part === "ca" ? this.#paths.ca : this.#paths.cert;
+    const file = part === "ca" ? this.paths.ca : this.paths.cert;
     const expiry = `${expiryText(part, "this process", expiresAt - now)} (${timeText(expiresAt)})`;
     log.warn(`${expiry}. Replace ${file}, which needs no restart`);
   }
 
   get #names(): string {
-    const { ca, cert, key } = this.#paths;
+    const { ca, cert, key } = this.paths;
     return `${ca}, ${cert} and ${key}`;
   }
 }

@@ -32,7 +32,7 @@ test("the manual gives the right HTTP statuses", () => {
 });
 
 /** Any other string of this form counts as a warning's code, whichever function emits it. */
-const ENVIRONMENT_VARIABLES = new Set(["HOLDFAST_CONNECT", "HOLDFAST_TOKEN"]);
+const ENVIRONMENT_VARIABLES = new Set(["HOLDFAST_CONNECT", "HOLDFAST_SECRETS", "HOLDFAST_TOKEN"]);
 
 test("the manual lists every warning code once, and no other", () => {
   const names = readSources().flatMap(({ text }) => withoutComments(text).match(/(?<=")HOLDFAST_\w+(?=")/g) ?? []);

@@ -248,7 +248,10 @@ class DemoCluster {
 
   async #start(program: Program, name: string, args: readonly string[]): Promise<DemoProcess> {
     // The demo's cluster needs no token, even if the user's own cluster does.
-    const child = startChild(program, args, { cwd: this.#directory, env: { HOLDFAST_TOKEN: undefined } });
+    const child = startChild(program, args, {
+      cwd: this.#directory,
+      env: { HOLDFAST_TOKEN: undefined, HOLDFAST_SECRETS: undefined },
+    });
     this.#running.add(child);
     child.once("close", () => this.#running.delete(child));
     const started = await readyOrProblem(child);

@@ -33,7 +33,8 @@ export function servingOptions(flags: Flags, ports: Partial<Ports> = {}): string
     ...(advertise === undefined ? [] : [`--advertise ${formatAddress(advertise)}`]),
     ...(database0For === undefined ? [] : [`--database-0-for ${database0For.join(",")}`]),
     ...(security.tokens === undefined ? [] : ["--token-file"]), // or HOLDFAST_TOKEN
-    ...securityArguments.filter((word) => word.startsWith("--") && word !== "--token-file"),
+    ...(security.tlsFiles === undefined ? [] : ["--tls-ca", "--tls-cert", "--tls-key"]), // or HOLDFAST_SECRETS
+    ...securityArguments.filter((word) => word === "--read-token-file" || word === "--insecure"),
   ];
 }
 

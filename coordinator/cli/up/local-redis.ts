@@ -61,16 +61,11 @@ function portArguments({ host, securityArguments, database0For }: Given, port: n
   return ["redis", "--port", String(port), ...where, ...databases, ...securityArguments];
 }
 
-/** Our options for TLS, and those of redis-cli. */
-const TLS_OPTIONS = { "--tls-ca": ["--tls", "--cacert"], "--tls-cert": ["--cert"], "--tls-key": ["--key"] };
-
 /** How to connect, such as `Redis port: redis-cli -p 6379`. Empty if there is no port. */
-export function redisLine({ host, security, securityArguments }: Given, port: number | undefined): string[] {
+export function redisLine({ host, security }: Given, port: number | undefined): string[] {
   if (port === undefined) return [];
-  const files = Object.entries(TLS_OPTIONS).flatMap(([ours, theirs]) => {
-    const at = securityArguments.indexOf(ours);
-    return at < 0 ? [] : [...theirs, securityArguments[at + 1] ?? ""];
-  });
+  const tls = security.tlsFiles?.paths;
+  const files = tls ? ["--tls", "--cacert", tls.ca, "--cert", tls.cert, "--key", tls.key] : [];
   const where = host === DEFAULT_HOST ? [] : ["-h", host];
   const password = security.tokens === undefined ? [] : ["--askpass"];
   const command = ["redis-cli", ...where, "-p", String(port), ...files, ...password];

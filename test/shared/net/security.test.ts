@@ -1,10 +1,10 @@
 // The flags for tokens and TLS, and the combinations with which a process refuses to start.
-import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import { checkBind, isLoopback, loadSecurity, NO_SECURITY } from "../../../shared/net/security.ts";
-import { TokenSet, parseTokens } from "../../../shared/net/auth.ts";
+import { newAppToken, TokenSet, parseTokens } from "../../../shared/net/auth.ts";
 import { Authority, type CertificateFiles } from "../../support/certificates.ts";
 import { soon } from "../../support/polling.ts";
 import { SAVED_AS } from "../../support/saved-as.ts";
@@ -161,4 +161,68 @@ test("a token counts with the line break of its file, which a password or an old
   const keys = new TokenSet({ admin: parseTokens("0123456789abcdef\r\n", "file"), read: [] });
   for (const end of ["", "\n", "\r\n", "\r"]) expect(keys.roleOf(`0123456789abcdef${end}`)).toBe("admin");
   for (const end of [" ", "\n\n", "x"]) expect(keys.roleOf(`0123456789abcdef${end}`)).toBeUndefined();
+});
+
+describe("HOLDFAST_SECRETS", () => {
+  function secrets(contents: Readonly<Record<string, string>>): { HOLDFAST_SECRETS: string } {
+    const directory = mkdtempSync(path.join(folder, "secrets-"));
+    for (const [name, text] of Object.entries(contents)) writeFileSync(path.join(directory, name), text);
+    return { HOLDFAST_SECRETS: directory };
+  }
+
+  const pem = (name: keyof CertificateFiles): Record<string, string> => ({
+    [`${name}.pem`]: readFileSync(files[name], "utf8"),
+  });
+  const all = (): Record<string, string> => ({
+    token: TOKEN,
+    "read-token": READER,
+    ...pem("ca"),
+    ...pem("cert"),
+    ...pem("key"),
+  });
+
+  test("has all that a server needs", () => {
+    const security = loadSecurity({}, secrets(all()));
+    checkBind("0.0.0.0", security);
+    expect([security.credentials.token, security.tokens?.roleOf(READER)]).toEqual([TOKEN, "read"]);
+    expect(loadSecurity({}, { HOLDFAST_SECRETS: "" }).tokens).toBeUndefined();
+  });
+
+  test.each([{}, { "read-token": "# none\n" }])("a token is enough, with %o", (others) => {
+    const security = loadSecurity({}, secrets({ token: TOKEN, ...others }));
+    checkBind("127.0.0.1", security);
+    expect([security.tokens?.roleOf(TOKEN), security.credentials.tls]).toEqual(["admin", undefined]);
+  });
+
+  test("each option wins over its file, and so does HOLDFAST_TOKEN", () => {
+    const environment = secrets({ ...all(), "key.pem": "damaged" });
+    const flags = { tokenFile: file("given", OLD), readTokenFile: file("given-read", TOKEN), tlsKey: files.key };
+    const { tokens } = loadSecurity(flags, environment);
+    expect([OLD, TOKEN, READER].map((token) => tokens?.roleOf(token))).toEqual(["admin", "read", undefined]);
+    expect(loadSecurity(tls(), { ...environment, HOLDFAST_TOKEN: OLD }).credentials.token).toBe(OLD);
+  });
+
+  test("a missing directory, an unreadable file or a part of the TLS files is an error", () => {
+    for (const HOLDFAST_SECRETS of [path.join(folder, "nowhere"), files.ca])
+      expect(() => loadSecurity({}, { HOLDFAST_SECRETS })).toThrow("correct or unset HOLDFAST_SECRETS");
+    expect(() => loadSecurity({}, secrets(pem("ca")))).toThrow("add cert.pem and key.pem to");
+    const environment = secrets({});
+    symlinkSync("nowhere", path.join(environment.HOLDFAST_SECRETS, "token"));
+    expect(() => loadSecurity({}, environment)).toThrow("cannot read the token file");
+  });
+
+  test("only a server needs an admin token, and a valid read-token", () => {
+    const unreadable = secrets({ token: TOKEN });
+    mkdirSync(path.join(unreadable.HOLDFAST_SECRETS, "read-token"));
+    for (const [environment, problem] of [
+      [secrets({}), "a server needs a token"],
+      [secrets({ "read-token": READER }), "a server needs a token"],
+      [secrets({ token: newAppToken().token }), "has an application's token"],
+      [secrets({ token: TOKEN, "read-token": "short" }), "has a malformed token"],
+      [unreadable, "cannot read the token file"],
+    ] as const) {
+      const security = loadSecurity({ insecure: true }, environment);
+      expect(() => checkBind("127.0.0.1", security)).toThrow(problem);
+    }
+  });
 });
