@@ -2,7 +2,8 @@
 // because each names the leader. Transient errors are retried indefinitely, with exponential
 // backoff. After a permanent one, such as a duplicate id, the node logs it and keeps running.
 //
-// A member sends the request too, so that the cluster learns a changed address.
+// A member sends the request too, so that the cluster learns a changed address. It also asks the
+// leader that has contacted it, because the coordinators may have left all of its seeds.
 
 import type { Logger } from "pino";
 import { LeaderFinder } from "../shared/client/connection/leader-finder.ts";
@@ -15,6 +16,8 @@ import type { NodeId } from "../shared/model/record.ts";
 interface JoinOptions {
   /** Seeds, as `host:port`, in the order in which they are tried. At least one. */
   readonly addresses: readonly string[];
+  /** The address of the leader that has contacted this node, if one has. */
+  readonly knownLeader: () => string | undefined;
   readonly node: NodeId;
   readonly incarnation: string;
   /** The advertised address of this node. */
@@ -49,8 +52,10 @@ export async function joinCluster(options: JoinOptions): Promise<boolean> {
   };
   // Rotates the seeds: the first one may lead to a deposed leader in a network partition.
   const request = (attempt: number): Promise<void> => {
-    const first = (attempt - 1) % addresses.length;
-    return requestJoin({ ...options, addresses: [...addresses.slice(first), ...addresses.slice(0, first)] });
+    const leader = options.knownLeader();
+    const seeds = leader === undefined || addresses.includes(leader) ? addresses : [...addresses, leader];
+    const first = (attempt - 1) % seeds.length;
+    return requestJoin({ ...options, addresses: [...seeds.slice(first), ...seeds.slice(0, first)] });
   };
   const shouldRetry = (error: unknown): boolean =>
     isRetryable(error) || (options.isHealing === true && error instanceof KvError && error.code !== "CANCELLED");

@@ -1,13 +1,14 @@
 // `node_server --join` and `--restored` with real processes.
 import fs from "node:fs";
 import path from "node:path";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { openSession } from "../../shared/client/connection/session.ts";
 import type { NodeStatus } from "../../shared/protocol/client-messages.ts";
 import type { NodeId } from "../../shared/model/record.ts";
 import { PATIENT } from "../support/patient.ts";
 import { until } from "../support/polling.ts";
 import { freePort } from "../support/ports.ts";
+import { closeEverything, expectAllServed, expectKept, loadOn } from "../support/processes/cluster-checks.ts";
 import { ClusterProcess } from "../support/processes/cluster-process.ts";
 import { killProcess, type NodeProcess, RawLink, startNode, startProgram } from "../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
@@ -187,4 +188,30 @@ test("a standby joins at the address of a leader that is no voter", async () => 
   } finally {
     await cluster.close();
   }
+});
+
+test("the coordinators move as docs/failures.md says, and a node restarts with its old --join", async () => {
+  onTestFinished(() => closeEverything());
+  const cluster = await ClusterProcess.start({ coordinators: 2 });
+  const oldFlags = cluster.addresses.flatMap((address) => ["--join", address]);
+  const nodes = cluster.nodeIds.map((id) => cluster.addressOf(id));
+  const load = await loadOn(cluster, { ...PATIENT, clients: 1, thinkMs: 20 });
+  const wait = async (): Promise<void> => {
+    const { ended } = startProgram("runtime", ["status", "--wait", "--connect", nodes.join()], folder);
+    expect(await ended).toMatchObject({ code: 0 });
+  };
+
+  for (const name of ["third", "fourth"]) await cluster.startCoordinator(name, nodes);
+  await cluster.standbys(3);
+  for (const name of ["second", "first"]) {
+    await wait();
+    await cluster.killCoordinator(name, "SIGTERM");
+  }
+
+  await wait();
+  await cluster.kill("A", "SIGTERM");
+  await cluster.startNode("A", [], oldFlags);
+  await logged(cluster.node("A"), "joined the cluster");
+  expectAllServed(await load.stop());
+  await expectKept(load);
 });
