@@ -57,6 +57,7 @@ function headLines(answer: StatusAnswer, style: Style): readonly string[] {
   return [
     `Cluster   ${answer.cluster ?? "-"}`,
     ...leadershipLines(answer, style),
+    ...versionLines(answer, style),
     `Copies    ${copiesText(answer, style)}`,
     ...diskLines(answer.nodes),
     ...scrubLines(answer.nodes, style),
@@ -73,6 +74,27 @@ function headLines(answer: StatusAnswer, style: Style): readonly string[] {
     ...(answer.balance === undefined ? [] : [`Balance   ${style.yellow(safeText(answer.balance))}`]),
     ...certificateLines(answer, style),
   ];
+}
+
+/** An unknown version is no difference, or every dead node would look like an upgrade. */
+export function versionsDiffer({ coordinatorVersions = [], nodes }: StatusAnswer): boolean {
+  return new Set([...coordinatorVersions, ...nodes].flatMap(({ version }) => version ?? [])).size > 1;
+}
+
+/** The members of each version, oldest first. Empty unless the versions differ. */
+export function versionLines(answer: StatusAnswer, style: Style): readonly string[] {
+  if (!versionsDiffer(answer)) return [];
+  const { coordinatorVersions = [], nodes } = answer;
+  const members = new Map<string, string[]>();
+  for (const member of [...coordinatorVersions, ...nodes]) {
+    const version = member.version ?? "unknown";
+    const name = "id" in member ? member.id : `${member.role} ${shownAddresses(member.address)}`;
+    members.set(version, [...(members.get(version) ?? []), name]);
+  }
+  const lines = [...members]
+    .toSorted(([a], [b]) => a.localeCompare(b, "en", { numeric: true }))
+    .map(([version, names]) => escaped(`${version}: ${names.join(", ")}`));
+  return warningLines("Versions", lines.join("\n"), style);
 }
 
 function purgeDelayLines({ purgeDelay }: StatusAnswer, style: Style): readonly string[] {
@@ -291,11 +313,12 @@ export function keysText({ keys, counting }: NodeStatus): string {
 }
 
 /** The output of `status <id>`. */
-export function nodeDetailLines(node: NodeStatus, style: Style): readonly string[] {
+export function nodeDetailLines(node: NodeStatus, style: Style, { showsVersion = false } = {}): readonly string[] {
   const facts: readonly (readonly [string, string])[] = [
     ["Node", `${style.bold(node.id)} (${shownAddresses(node.address)})`],
     ["State", stateText(node.state, style)],
     ...(node.problem === undefined ? [] : [["Problem", style.yellow(escaped(node.problem))] as const]),
+    ...(showsVersion ? [["Version", escaped(node.version ?? "unknown")] as const] : []),
     ["Voter", node.voter ? "yes" : "no"],
     ["Weight", String(node.weight)],
     ...(node.zone === undefined ? [] : [["Zone", node.zone] as const]),

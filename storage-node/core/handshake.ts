@@ -4,7 +4,13 @@
 import { KvError } from "../../shared/errors.ts";
 import type { Grant } from "../../shared/model/applications.ts";
 import type { HelloRequest, NodeRequestOf } from "../../shared/protocol/node-messages.ts";
-import { CLIENT_VERSIONS, negotiate, PROTOCOL_VERSIONS, REVISION } from "../../shared/protocol/version.ts";
+import {
+  CLIENT_VERSIONS,
+  negotiate,
+  PROTOCOL_VERSIONS,
+  REVISION,
+  SOFTWARE_VERSION,
+} from "../../shared/protocol/version.ts";
 import type { Control } from "./control.ts";
 import type { PendingAnswer, Voter } from "./voter.ts";
 
@@ -29,6 +35,7 @@ export function hello(
     fence,
     ...facts,
     revision: REVISION,
+    version: SOFTWARE_VERSION,
     log: control.log,
     ...voter.leaderHint(),
   };

@@ -24,6 +24,8 @@ import {
   ringLines,
   slowLines,
   statusLines,
+  versionLines,
+  versionsDiffer,
 } from "../render.ts";
 import {
   countOf,
@@ -97,16 +99,21 @@ export const STATUS: CommandSpec = {
   examples: ["status", "status A", "status 2", "status --wait 60"],
   run: async (context, args) => {
     const seconds = numberOption(args, "wait", WAIT_SECONDS);
-    if (seconds !== undefined)
-      return { lines: ["Any one process may stop now."], json: withoutId(await context.waitUntilStoppable(seconds)) };
-    const answer = await context.call<"status">({ op: "status" });
+    if (seconds !== undefined) {
+      const stoppable = await context.withVersions(await context.waitUntilStoppable(seconds));
+      return { lines: ["Any one process may stop now."], json: withoutId(stoppable) };
+    }
+    const answer = await context.withVersions(await context.call<"status">({ op: "status" }));
     const id = args.words["id"] ?? (context.connection.kind === "node" ? context.connection.name : undefined);
     if (id === undefined) {
       const lines = statusLines(answer, context.style, (node) => context.restartCommand(answer.cluster, node));
       return { lines, json: withoutId(answer) };
     }
     const node = findNode(answer, id);
-    return { lines: nodeDetailLines(node, context.style), json: { status: "ok", ...node } };
+    return {
+      lines: nodeDetailLines(node, context.style, { showsVersion: versionsDiffer(answer) }),
+      json: { status: "ok", ...node },
+    };
   },
 };
 
@@ -118,9 +125,13 @@ export const NODES: CommandSpec = {
   details: NODE_COLUMNS,
   examples: ["nodes"],
   run: async (context) => {
-    const { nodes } = await context.call<"status">({ op: "status" });
+    const answer = await context.withVersions(await context.call<"status">({ op: "status" }));
+    const { nodes, coordinatorVersions } = answer;
     const lines = nodes.length === 0 ? [NO_NODES] : nodeLines(nodes, context.style);
-    return { lines, json: { status: "ok", nodes } };
+    return {
+      lines: [...lines, ...versionLines(answer, context.style)],
+      json: { status: "ok", nodes, coordinatorVersions },
+    };
   },
 };
 
