@@ -26,15 +26,18 @@ export function unusedText(flags: Flags): string {
  */
 export function servingOptions(flags: Flags, ports: Partial<Ports> = {}): string[] {
   const { port = ports.port, http = ports.http, host, advertise, database0For, security, securityArguments } = flags;
+  // These may come from HOLDFAST_TOKEN or HOLDFAST_SECRETS.
+  const inEffect = [
+    ...(security.tokens === undefined ? [] : ["--token-file"]),
+    ...(security.tlsFiles === undefined ? [] : ["--tls-ca", "--tls-cert", "--tls-key"]),
+  ];
   return [
     ...(port === undefined ? [] : [`--port ${port}`]),
     ...(http === undefined ? [] : [http === false ? "--no-http" : `--http ${http}`]),
     `--host ${host}`,
     ...(advertise === undefined ? [] : [`--advertise ${formatAddress(advertise)}`]),
     ...(database0For === undefined ? [] : [`--database-0-for ${database0For.join(",")}`]),
-    ...(security.tokens === undefined ? [] : ["--token-file"]), // or HOLDFAST_TOKEN
-    ...(security.tlsFiles === undefined ? [] : ["--tls-ca", "--tls-cert", "--tls-key"]), // or HOLDFAST_SECRETS
-    ...securityArguments.filter((word) => word === "--read-token-file" || word === "--insecure"),
+    ...new Set([...inEffect, ...securityArguments.filter((word) => word.startsWith("--"))]),
   ];
 }
 
