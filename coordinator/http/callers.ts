@@ -5,9 +5,12 @@
 // only through `backend.for(request)`, whose messages get the same check as those of the TCP port.
 
 import type { IncomingMessage, ServerResponse } from "node:http";
+import type { Socket } from "node:net";
 import { KvError } from "../../shared/errors.ts";
 import type { Grant } from "../../shared/model/applications.ts";
-import type { HttpCaller } from "../../shared/net/http-auth.ts";
+import type { TokenSet } from "../../shared/net/auth.ts";
+import { type HttpCaller, isProbe, tokenIn } from "../../shared/net/http-auth.ts";
+import type { Role } from "../../shared/protocol/roles.ts";
 import { clearInterval, setInterval } from "../../shared/process/timers.ts";
 
 export interface Sent {
@@ -74,4 +77,41 @@ export function endWhenRevoked(response: ServerResponse, recheck: () => Grant | 
     if (response.headersSent && grant instanceof KvError && grant.code === "UNAUTHORIZED") response.destroy();
   }, RECHECK_MS).unref();
   response.once("close", () => clearInterval(timer));
+}
+
+/** The open responses of a connection, with the role in which each request was admitted. */
+type Admitted = Map<ServerResponse, Role>;
+
+/**
+ * Cuts off an operator's open requests when their token is removed from its file: event streams,
+ * also forwarded ones, and uploads whose body has yet to arrive. An idle connection stays open,
+ * because a proxy may be about to use it with the new token.
+ */
+export class OperatorRequests {
+  readonly #tokens: TokenSet | undefined;
+  /** By connection, because a pipelined response gets no event when its connection closes. */
+  readonly #admitted = new WeakMap<Socket, Admitted>();
+
+  constructor(tokens: TokenSet | undefined) {
+    this.#tokens = tokens;
+  }
+
+  admitted(response: ServerResponse, { grant, isReadOnly }: HttpCaller): void {
+    const { socket } = response.req;
+    if (this.#tokens === undefined || grant !== undefined || isProbe(response.req) || socket.destroyed) return;
+    const open = this.#admitted.get(socket) ?? this.#track(socket, this.#tokens);
+    open.set(response, isReadOnly ? "read" : "admin");
+    response.once("finish", () => open.delete(response));
+  }
+
+  #track(socket: Socket, tokens: TokenSet): Admitted {
+    const open: Admitted = new Map();
+    const unsubscribe = tokens.onChange(() => {
+      for (const [{ req }, role] of open)
+        if (tokens.roleOf(tokenIn(req.headers.authorization)) !== role) socket.destroy();
+    });
+    socket.once("close", unsubscribe);
+    this.#admitted.set(socket, open);
+    return open;
+  }
 }

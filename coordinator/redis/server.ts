@@ -109,6 +109,7 @@ export class RedisServer {
       return;
     }
     const session = new RedisSession(this.#context, { id: ++this.#sessions, peer: peerOf(socket) });
+    const unsubscribe = this.#context.tokens?.onChange(() => session.recheckToken());
     const connection = new RedisConnection(socket, session, {
       backpressure: this.#backpressure,
       running: this.#running,
@@ -118,6 +119,7 @@ export class RedisServer {
         this.#log(`client ${session.peer} was closed: ${reason}`);
       },
       closed: () => {
+        unsubscribe?.();
         this.#connections.delete(connection);
         if (this.#connections.size === 0) this.#whenEmpty();
       },

@@ -9,7 +9,7 @@ import type { Role } from "../../shared/protocol/roles.ts";
 import type { Level } from "../../shared/client/client.ts";
 import { checkKey } from "../../shared/client/values/options.ts";
 import { resemblesAppToken } from "../../shared/model/applications.ts";
-import { isMeantForApp } from "../../shared/net/auth.ts";
+import { isMeantForApp, REMOVED_TOKEN } from "../../shared/net/auth.ts";
 import type { RefusalLog, TokenSet } from "../../shared/net/auth.ts";
 import type { MemoryBudget, Reservation } from "../../shared/net/memory-budget.ts";
 import { parseInteger, type Arg } from "./arguments.ts";
@@ -175,6 +175,8 @@ export class RedisSession {
   multi: MultiQueue<Request>;
   /** Undefined until the client has authenticated. */
   #role: Role | undefined;
+  /** That of the last login as an operator. */
+  #password = "";
   readonly #operators: PortContext;
   #isClosed = false;
   /** The number of the selected database, or -1 if it does not exist. */
@@ -232,7 +234,16 @@ export class RedisSession {
       throw new RedisError(WRONG_PASSWORD);
     }
     this.#logIn(this.#operators, role, user);
+    this.#password = password;
     return undefined;
+  }
+
+  /** Ends an operator's connection if its token has lost the role that it had at the login. */
+  recheckToken(): void {
+    if (this.port !== this.#operators || this.#role === undefined) return;
+    if (this.port.tokens?.roleOf(this.#password) === this.#role) return;
+    this.port.refused(this.peer, REMOVED_TOKEN);
+    this.expel();
   }
 
   async #authenticateApp(user: string, token: string): Promise<void> {

@@ -7,7 +7,7 @@
 // Messages sent on a lost connection may have arrived. The owner decides whether to resend them.
 
 import { clearTimeout, setTimeout } from "../process/timers.ts";
-import { type Credentials, tokenHello } from "./auth.ts";
+import { type Credentials, renewToken, TOKEN_HELLO_ID, tokenHello } from "./auth.ts";
 import { type ConnectionOptions, NdjsonConnection } from "./connection.ts";
 import type { InsideNetwork } from "./inside.ts";
 import { ndjsonParser } from "./ndjson-parser.ts";
@@ -78,6 +78,7 @@ export class Dialer {
     const connection = new NdjsonConnection(socket, inside ? options : { parser: ndjsonParser, ...options });
     const limit = (ms: number): NodeJS.Timeout => setTimeout(() => connection.destroy(), ms);
     let timer = limit(CONNECT_MS_MAX);
+    let stopRenewing: (() => void) | undefined;
     const connected = (): void => {
       clearTimeout(timer);
       this.#isConnected = true;
@@ -91,11 +92,13 @@ export class Dialer {
           connected();
         }
         this.#failures = 0;
-        if (messages.length > 0 && connection.open) this.#handlers.lines(messages);
+        const forOwner = stopRenewing ? messages.filter(({ id }) => id !== TOKEN_HELLO_ID) : messages;
+        if (forOwner.length > 0 && connection.open) this.#handlers.lines(forOwner);
       },
       badLine: () => connection.destroy(),
       closed: () => {
         clearTimeout(timer);
+        stopRenewing?.();
         if (!this.#isStopped) this.#lost();
       },
     });
@@ -107,6 +110,9 @@ export class Dialer {
       if (credentials.token === undefined) return connected();
       timer.refresh();
       connection.send(tokenHello(credentials.token));
+      stopRenewing = renewToken(credentials, credentials.token, (renewal) =>
+        connection.send({ id: TOKEN_HELLO_ID, ...renewal }),
+      );
     });
     return connection;
   }

@@ -1,17 +1,18 @@
 // The security options of both programs: `--token-file`, `--tls-cert` and so on.
 //
-// Token files are read once, at the start, and TLS files whenever they change (tls-files.ts). A
-// token never comes from the command line, because every user of the machine could read it there.
+// The files are reloaded whenever they change (token-files.ts, tls-files.ts). A token never comes
+// from the command line, because every user of the machine could read it there.
 
 import { accessSync, constants } from "node:fs";
 import { BlockList, isIPv6 } from "node:net";
 import path from "node:path";
 import type { Command } from "commander";
 import { isAppToken } from "../model/applications.ts";
-import { type Credentials, parseOptionalTokens, parseTokens, TokenSet } from "./auth.ts";
+import { type Credentials, parseOptionalTokens, parseTokens, type TokenSet } from "./auth.ts";
 import { secretText } from "../model/secret-file.ts";
-import { mayExist, type SecretPaths, secretsDirectory, withSecretsOf } from "./secrets-directory.ts";
+import { mayExist, type SecretPaths, secretsDirectory, withSecretsOf } from "./secrets/secrets-directory.ts";
 import { TlsFiles } from "./tls-files.ts";
+import { TokenFiles, type TokenSource } from "./secrets/token-files.ts";
 import { readFileSync, statSync } from "../process/stat-calls.ts";
 
 export interface SecurityFlags extends SecretPaths {
@@ -42,7 +43,7 @@ export function addSecurityOptions(command: Command): Command {
   return command
     .option(
       "--token-file <file>",
-      "require this token, and use it to connect to others (or HOLDFAST_TOKEN); further lines are accepted too",
+      "require this token, and use it to connect to others (or HOLDFAST_TOKEN, HOLDFAST_SECRETS); further lines are accepted too",
     )
     .option("--read-token-file <file>", "tokens that may only read")
     .option("--tls-ca <file>", "use TLS on every port, with this authority (PEM)")
@@ -77,10 +78,12 @@ export function loadSecurity(flags: SecurityFlags, environment: NodeJS.ProcessEn
     throw new Error("--read-token-file needs --token-file: without it, every client has full access");
   const tlsFiles = loadTlsFiles(paths);
   tlsFiles?.watch();
+  const tokenFiles = isOpen ? undefined : new TokenFiles({ admin, read });
+  tokenFiles?.watch();
   return {
-    credentials: { token: admin.tokens[0], tls: tlsFiles },
+    credentials: tokenFiles?.credentials(tlsFiles) ?? { tls: tlsFiles },
     tlsFiles,
-    tokens: isOpen ? undefined : new TokenSet({ admin: admin.tokens, read: read.tokens }),
+    tokens: tokenFiles?.accepted,
     insecure: flags.insecure === true,
     warning: warningAbout([admin.file, read.file, paths.tlsKey]),
     serverProblem: serverProblemOf(read) ?? serverProblemOf(admin),
@@ -130,9 +133,7 @@ export function isLoopback(host: string): boolean {
   return host === "localhost" || LOOPBACK.check(host, isIPv6(host) ? "ipv6" : "ipv4");
 }
 
-interface LoadedTokens {
-  readonly tokens: readonly string[];
-  readonly file?: string;
+interface LoadedTokens extends TokenSource {
   readonly serverProblem?: string;
 }
 

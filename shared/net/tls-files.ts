@@ -3,12 +3,9 @@
 // Listeners and dialers read `ca`, `cert` and `key` for each new connection, so they need not know
 // about a reload, and open connections are not touched.
 //
-// The files are polled by name and compared by content. That works the same for a write in place, a
-// rename, the symlink swap of Kubernetes and a network file system, where `fs.watch` does not. New
-// files are used once two polls have seen the same, and only if they are valid together, and
-// peers would accept them.
+// New files (see polled-files.ts) are only used if they are valid together, and peers would accept
+// them.
 
-import { readFile, stat } from "node:fs/promises";
 import {
   type CertificateReport,
   EXPIRY_WARNING_MS,
@@ -16,33 +13,15 @@ import {
   RELOAD_ERROR_CHARS_MAX,
 } from "../model/certificates.ts";
 import { wallClockMs } from "../process/clock.ts";
-import { setTimeout } from "../process/timers.ts";
 import { type Chain, inspectChain } from "./certificate-chain.ts";
+import { isPipe, readText, type ReloadLog, schedulePoll } from "./secrets/polled-files.ts";
 import type { TlsMaterial } from "./sockets.ts";
 import { newRejection } from "./trial-handshake.ts";
-import { secretText } from "../model/secret-file.ts";
-import { statSync } from "../process/stat-calls.ts";
 
-const POLL_MS = 1_000;
-/** The CA bundle of an operating system has about 200 KiB. */
-const FILE_BYTES_MAX = 4 * 1024 * 1024;
 const REMINDER_MS = 24 * 3_600_000;
 
 /** The paths of the three files. */
 export type TlsPaths = Readonly<Record<keyof TlsMaterial, string>>;
-
-export interface TlsLog {
-  info(text: string): void;
-  warn(text: string): void;
-}
-
-/** The files are loaded with the command line, before the process has opened its log. */
-let processLog: TlsLog | undefined;
-
-/** Sets where all TLS files of this process report reloads and warnings. */
-export function logTlsFilesTo(log: TlsLog): void {
-  processLog = log;
-}
 
 /** A failed check has the reason as its `detail`. */
 export interface CertificateCheck {
@@ -56,7 +35,6 @@ export class TlsFiles implements TlsMaterial {
   cert: string;
   key: string;
   readonly paths: TlsPaths;
-  /** Paths that can be read only once, such as `<(command)`. */
   readonly #pipes: ReadonlySet<string>;
   #chain: Chain;
   /** What the previous poll has read. */
@@ -77,7 +55,7 @@ export class TlsFiles implements TlsMaterial {
   constructor(paths: TlsPaths, material: TlsMaterial) {
     this.#chain = inspectChain(material);
     this.paths = paths;
-    this.#pipes = new Set(Object.values(paths).filter((path) => !statSync(path).isFile()));
+    this.#pipes = new Set(Object.values(paths).filter(isPipe));
     this.#seen = material;
     this.ca = material.ca;
     this.cert = material.cert;
@@ -103,11 +81,11 @@ export class TlsFiles implements TlsMaterial {
 
   /** Polls until the process exits, without keeping it alive. */
   watch(): void {
-    setTimeout(() => void this.poll(wallClockMs(), processLog).then(() => this.watch()), POLL_MS).unref();
+    schedulePoll((log) => this.poll(wallClockMs(), log).then(() => this.watch()));
   }
 
   /** Reads the files once. Never rejects. @param now Milliseconds since 1970. */
-  async poll(now: number, log: TlsLog | undefined): Promise<void> {
+  async poll(now: number, log: ReloadLog | undefined): Promise<void> {
     const before = this.#seen;
     const found = await this.#read().catch((error: Error) => error);
     this.#seen = found;
@@ -124,7 +102,7 @@ export class TlsFiles implements TlsMaterial {
     return { ca: await read("ca"), cert: await read("cert"), key: await read("key") };
   }
 
-  async #reload(found: TlsMaterial | Error, now: number, log: TlsLog | undefined): Promise<void> {
+  async #reload(found: TlsMaterial | Error, now: number, log: ReloadLog | undefined): Promise<void> {
     try {
       if (found instanceof Error) throw found;
       this.#seenChain ??= chainOrError(found);
@@ -146,7 +124,7 @@ export class TlsFiles implements TlsMaterial {
   }
 
   /** Warns once a day, and at the moment of the expiry. */
-  #remind(now: number, log: TlsLog): void {
+  #remind(now: number, log: ReloadLog): void {
     const { expiresAt, part } = this.#chain;
     const hasExpired = expiresAt < now;
     if (expiresAt - now >= EXPIRY_WARNING_MS) return;
@@ -186,17 +164,6 @@ function checkReplacement(current: Chain, next: Chain, now: number): void {
 function validityProblem({ validFrom, expiresAt, part }: Chain, holder: string, now: number): string | undefined {
   if (expiresAt < now) return `${expiryText(part, holder, expiresAt - now)} (${timeText(expiresAt)})`;
   return now < validFrom ? `a certificate of ${holder} is not valid before ${timeText(validFrom)}` : undefined;
-}
-
-/** @throws Error for the operator */
-async function readText(path: string): Promise<string> {
-  const unreadable = ({ code }: NodeJS.ErrnoException): never => {
-    throw new Error(`cannot read ${path} (${code})`);
-  };
-  const found = await stat(path).catch(unreadable);
-  if (!found.isFile()) throw new Error(`${path} is not a regular file`); // a pipe would block the read
-  if (found.size > FILE_BYTES_MAX) throw new Error(`${path} is larger than 4 MiB`);
-  return secretText(await readFile(path).catch(unreadable));
 }
 
 function isSame(a: TlsMaterial | Error, b: TlsMaterial | Error): boolean {

@@ -1,7 +1,7 @@
 // Authentication and authorization on a port that requires a token.
 import { connect } from "node:net";
 import { createInterface } from "node:readline";
-import { afterEach, describe, expect, test } from "vitest";
+import { afterEach, describe, expect, onTestFinished, test } from "vitest";
 import type { Port } from "../../../shared/protocol/roles.ts";
 import { TokenSet } from "../../../shared/net/auth.ts";
 import type { NdjsonConnection } from "../../../shared/net/connection.ts";
@@ -26,6 +26,7 @@ interface Guarded {
   /** The messages that got past authentication. */
   readonly passed: Record<string, unknown>[];
   readonly refused: string[];
+  readonly tokens: TokenSet;
 }
 
 /** A port that answers every message with ok, once the client is authenticated. */
@@ -46,7 +47,7 @@ async function guarded(kind: Port = "coordinator"): Promise<Guarded> {
   const limits = { connectionsMax: 10, connection, security: { ...NO_SECURITY, tokens }, kind, log };
   const listener = await listen({ host: "127.0.0.1", port: 0, ...limits }, owner);
   listeners.push(listener);
-  return { address: { host: "127.0.0.1", port: listener.port }, passed, refused };
+  return { address: { host: "127.0.0.1", port: listener.port }, passed, refused, tokens };
 }
 
 /** Sends these lines at once, and returns all answers until the connection closes. */
@@ -220,5 +221,35 @@ describe("with a valid token", () => {
     const answers = await say(port, hello(READER), ...ops.map((op, index) => ({ id: 10 + index, op, ops: [] })));
     const taken = answers.filter(({ id, status }) => status === "ok" && id !== 1).map(({ id }) => ops[Number(id) - 10]);
     expect(taken).toEqual(["ping", "stats", "read"]);
+  });
+});
+
+describe("when the tokens change", () => {
+  const LATER = "a-token-that-is-not-known-yet";
+
+  test.each([
+    ["stays if its token does", ADMIN, undefined, { admin: [NEXT, ADMIN], read: [] }, true],
+    ["ends with its token", ADMIN, undefined, { admin: [NEXT], read: [] }, false],
+    ["ends with its read token", READER, undefined, { admin: [ADMIN], read: [] }, false],
+    ["ends if its token loses its role", ADMIN, undefined, { admin: [NEXT], read: [ADMIN] }, false],
+    ["stays after a renewal", ADMIN, NEXT, { admin: [NEXT], read: [] }, true],
+    ["stays if the renewal came before the reload", READER, LATER, { admin: [ADMIN], read: [LATER] }, true],
+    ["stays on its token after a wrong renewal", ADMIN, LATER, { admin: [ADMIN], read: [] }, true],
+    ["ends despite a wrong renewal", ADMIN, LATER, { admin: [NEXT], read: [] }, false],
+    ["ends despite a renewal with a read token", ADMIN, READER, { admin: [NEXT], read: [READER] }, false],
+  ] as const)("a connection %s", async (...[, token, nextToken, after, stays]) => {
+    const { address, tokens, passed } = await guarded();
+    const socket = connect(address).on("error", () => {});
+    onTestFinished(() => void socket.destroy());
+    const answers = createInterface({ input: socket })[Symbol.asyncIterator]();
+    const isAnswered = async (message: object): Promise<boolean> => {
+      socket.write(`${JSON.stringify(message)}\n`);
+      return (await answers.next()).done !== true;
+    };
+    expect([await isAnswered(hello(token)), await isAnswered({ id: 2, op: "ping", nextToken })]).toEqual([true, true]);
+    tokens.replace(after);
+    expect(await isAnswered({ id: 3, op: "get", key: "a" })).toBe(stays);
+    expect(passed.some(({ op }) => op === "get")).toBe(stays);
+    expect(JSON.stringify(passed)).not.toMatch(/token/i);
   });
 });

@@ -1,7 +1,7 @@
 // HOLDFAST_SECRETS: a directory whose files are the defaults of the security options.
 
 import path from "node:path";
-import { lstatSync, statSync } from "../process/stat-calls.ts";
+import { lstatSync, statSync } from "../../process/stat-calls.ts";
 
 const TLS_FILES = { tlsCa: "ca.pem", tlsCert: "cert.pem", tlsKey: "key.pem" } as const;
 
