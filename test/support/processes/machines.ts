@@ -6,6 +6,7 @@ import path from "node:path";
 import type { TlsMaterial } from "../../../shared/net/sockets.ts";
 import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
 import { type Authority, materialOf } from "../certificates.ts";
+import { PATIENT_FLAGS } from "../patient.ts";
 import { soon } from "../polling.ts";
 import { freePortRange } from "../ports.ts";
 import { killProcess, type NodeProcess, startProgram } from "./node-process.ts";
@@ -29,7 +30,10 @@ export class Machines {
   readonly tls: TlsMaterial;
   readonly #folder: string;
   readonly #firstPort: number;
-  readonly #security: readonly string[];
+  /** The options of every process, which 0.9.0 needs. Empty with HOLDFAST_SECRETS. */
+  #security: readonly string[];
+  #environment: readonly string[] = [];
+  #coordinatorFlags: readonly string[] = [];
   readonly #running = new Map<string, NodeProcess>();
 
   private constructor(folder: string, firstPort: number, authority: Authority) {
@@ -44,12 +48,33 @@ export class Machines {
   static async start(folder: string, authority: Authority, build?: string): Promise<Machines> {
     const machines = new Machines(folder, await freePortRange(PORTS), authority);
     machines.build = build;
-    await Promise.all(([1, 2, 3] as const).map((machine) => machines.start(machine, "node")));
-    await machines.start(1, "coordinator");
-    await machines.#untilCreated();
-    await machines.start(2, "coordinator");
-    await machines.wait();
+    await machines.#boot();
     return machines;
+  }
+
+  /** With the folder as HOLDFAST_SECRETS, and an election timeout that no stall reaches. */
+  static async startWithSecrets(folder: string, authority: Authority): Promise<Machines> {
+    const machines = new Machines(folder, await freePortRange(PORTS), authority);
+    for (const [name, pem] of Object.entries(machines.tls))
+      fs.writeFileSync(path.join(folder, `${name}.pem`), pem, { mode: 0o600 });
+    machines.#security = [];
+    machines.#environment = ["env", `HOLDFAST_SECRETS=${folder}`];
+    machines.#coordinatorFlags = PATIENT_FLAGS;
+    await machines.#boot();
+    return machines;
+  }
+
+  async #boot(): Promise<void> {
+    await Promise.all(([1, 2, 3] as const).map((machine) => this.start(machine, "node")));
+    await this.start(1, "coordinator");
+    await this.#untilCreated();
+    await this.start(2, "coordinator");
+    await this.wait();
+  }
+
+  /** One for each process. */
+  get logs(): string[] {
+    return [...this.#running.values()].map(({ said }) => said());
   }
 
   portOf(kind: keyof typeof PORT_OFFSETS, machine: Machine = 1): number {
@@ -71,22 +96,29 @@ export class Machines {
   }
 
   async startRedis(): Promise<void> {
-    await this.#serve("runtime", `redis --port ${this.portOf("redis")} --connect ${this.coordinators.join()}`).ready;
+    await this.startClient(`redis --port ${this.portOf("redis")}`);
+  }
+
+  /** Starts a command that keeps running, such as `follow backup`. */
+  async startClient(command: string): Promise<void> {
+    const started = this.#serve("runtime", `${command} --connect ${this.coordinators.join()}`);
+    this.#running.set(command, started);
+    await started.ready;
   }
 
   /** Runs `status --wait`. @returns the machine of the leader */
   async wait(): Promise<Machine> {
-    const { leader } = await this.#status("--wait");
+    const { leader } = await this.status("--wait");
     return (this.coordinators.indexOf(leader?.address ?? "") + 1) as Machine;
   }
 
   async #untilCreated(): Promise<void> {
-    await soon(async () => assert.equal((await this.#status()).nodes.length, 3));
+    await soon(async () => assert.equal((await this.status()).nodes.length, 3));
   }
 
-  async #status(...options: string[]): Promise<StatusAnswer> {
+  async status(...options: string[]): Promise<StatusAnswer> {
     const words = ["status", ...options, "--json", "--connect", this.coordinators.join(), ...this.#security];
-    const { code, stdout } = await startProgram("runtime", words, this.#folder).ended;
+    const { code, stdout } = await startProgram("runtime", words, this.#folder, this.#environment).ended;
     assert.equal(code, 0, stdout);
     return JSON.parse(stdout) as StatusAnswer;
   }
@@ -100,12 +132,18 @@ export class Machines {
     const ports = `--port ${this.portOf("coordinator", machine)} --http ${this.portOf("http", machine)}`;
     const own = `serve ${ports} --cluster-file db${machine}/cluster.json${machine === 1 ? " --create" : ""}`;
     const nodes = ([1, 2, 3] as const).map((other) => `127.0.0.1:${this.portOf("node", other)}`);
-    return this.#serve("runtime", [own, ...nodes].join(" --join "));
+    return this.#serve("runtime", [[own, ...nodes].join(" --join "), ...this.#coordinatorFlags].join(" "));
   }
 
   #serve(program: "node_server" | "runtime", line: string): NodeProcess {
     const [, core = "0"] = /Cpus_allowed_list:\s*(\d+)/.exec(fs.readFileSync("/proc/self/status", "utf8")) ?? [];
     const words = [...line.split(" "), ...this.#security];
-    return startProgram(program, words, this.#folder, ["taskset", "--cpu-list", core], this.build);
+    return startProgram(
+      program,
+      words,
+      this.#folder,
+      [...this.#environment, "taskset", "--cpu-list", core],
+      this.build,
+    );
   }
 }
