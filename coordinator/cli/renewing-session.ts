@@ -1,5 +1,5 @@
 // Sessions that outlast the rotation of their token (see shared/net/auth.ts). A reconnect would
-// look like a failover: the Redis port would lose published messages, and abort each WATCH.
+// look like a failover: the subscribers of the Redis port could miss messages.
 
 import type { Session, SessionOptions } from "../../shared/client/connection/session.ts";
 import { openAnySession } from "../../shared/client/connection/store-sessions.ts";

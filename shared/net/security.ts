@@ -1,6 +1,6 @@
 // The security options of both programs: `--token-file`, `--tls-cert` and so on.
 //
-// The files are reloaded whenever they change (token-files.ts, tls-files.ts). A token never comes
+// Servers reload the files when they change (token-files.ts, tls-files.ts). A token never comes
 // from the command line, because every user of the machine could read it there.
 
 import { accessSync, constants } from "node:fs";
@@ -30,6 +30,8 @@ export interface Security {
   readonly insecure: boolean;
   /** The source of `credentials.tls`, if that is files. */
   readonly tlsFiles?: TlsFiles | undefined;
+  /** The source of the tokens. A server watches it, and a command keeps the token of its start. */
+  readonly tokenFiles?: TokenFiles | undefined;
   /** For the operator: other users of the machine can read a secret. */
   readonly warning?: string | undefined;
   /** Why these secrets cannot start a server. They are enough for a process that only connects. */
@@ -79,10 +81,10 @@ export function loadSecurity(flags: SecurityFlags, environment: NodeJS.ProcessEn
   const tlsFiles = loadTlsFiles(paths);
   tlsFiles?.watch();
   const tokenFiles = isOpen ? undefined : new TokenFiles({ admin, read });
-  tokenFiles?.watch();
   return {
     credentials: tokenFiles?.credentials(tlsFiles) ?? { tls: tlsFiles },
     tlsFiles,
+    tokenFiles,
     tokens: tokenFiles?.accepted,
     insecure: flags.insecure === true,
     warning: warningAbout([admin.file, read.file, paths.tlsKey]),

@@ -38,8 +38,7 @@ export class TokenFiles {
     this.accepted = new TokenSet(this.#tokens);
     this.#files = ROLES.flatMap((role) => {
       const { file, tokens } = sources[role];
-      const isFixed = file === undefined || isPipe(file) || tokens.some(isAppToken);
-      return isFixed ? [] : [{ role, file, seen: tokens, settled: tokens }];
+      return file === undefined || isPipe(file) ? [] : [{ role, file, seen: tokens, settled: tokens }];
     });
   }
 

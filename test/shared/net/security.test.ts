@@ -9,7 +9,6 @@ import { Authority, type CertificateFiles } from "../../support/certificates.ts"
 import { soon } from "../../support/polling.ts";
 import { SAVED_AS } from "../../support/saved-as.ts";
 import { TlsFiles } from "../../../shared/net/tls-files.ts";
-import { TokenFiles } from "../../../shared/net/secrets/token-files.ts";
 
 const TOKEN = "0123456789abcdef0123456789abcdef";
 const OLD = "fedcba9876543210fedcba9876543210";
@@ -20,7 +19,6 @@ let authority: Authority;
 let files: CertificateFiles;
 /** A process polls its TLS files until it exits. */
 const watch = vi.spyOn(TlsFiles.prototype, "watch");
-const watchTokens = vi.spyOn(TokenFiles.prototype, "watch").mockReturnValue();
 beforeAll(() => {
   folder = mkdtempSync(path.join(os.tmpdir(), "holdfast-security-"));
   authority = new Authority();
@@ -29,7 +27,6 @@ beforeAll(() => {
 afterAll(() => {
   for (const polled of watch.mock.contexts) (polled as TlsFiles).watch = () => {};
   watch.mockRestore();
-  watchTokens.mockRestore();
   authority[Symbol.dispose]();
   rmSync(folder, { recursive: true, force: true });
 });

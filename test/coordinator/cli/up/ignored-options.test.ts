@@ -5,7 +5,6 @@ import path from "node:path";
 import { afterAll, expect, onTestFinished, test, vi } from "vitest";
 import { type Flags, parseInvocation } from "../../../../coordinator/cli/flags.ts";
 import { notYetText, servingOptions, unusedText } from "../../../../coordinator/cli/up/ignored-options.ts";
-import { TokenFiles } from "../../../../shared/net/secrets/token-files.ts";
 
 const folder = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-options-"));
 const TOKEN_FILE = path.join(folder, "token");
@@ -32,7 +31,6 @@ const OF_THE_CLUSTER = [
 
 function flagsOf(words: readonly string[]): Flags {
   if (WITH_FILES.includes(words[0] ?? "")) return { ...flagsOf([]), securityArguments: words };
-  using _polling = vi.spyOn(TokenFiles.prototype, "watch").mockReturnValue(); // it would never end
   return parseInvocation(["up", ...words]).flags;
 }
 
