@@ -1,5 +1,5 @@
-# Alert rules for Prometheus, which has to scrape every coordinator and storage node as the job
-# `holdfast`. README.md says how. The labels `cluster` and `namespace` distinguish several clusters.
+# Alert rules for Prometheus, which has to scrape every coordinator, storage node and Redis port as
+# the job `holdfast`. README.md says how. The labels `cluster` and `namespace` distinguish clusters.
 groups:
   - name: holdfast
     rules:

@@ -9,4 +9,4 @@ scrape_configs:
   - job_name: holdfast
     authorization: { credentials_file: /dev/shm/token }
     static_configs:
-      - targets: ["node-1:8001", "node-2:8001", "node-3:8001", "coordinator-1:8001", "coordinator-2:8001"]
+      - targets: ["node-1:8001", "node-2:8001", "node-3:8001", "coordinator-1:8001", "coordinator-2:8001", "redis:8001"]

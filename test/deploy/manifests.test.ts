@@ -119,7 +119,7 @@ describe("deploy/compose.yaml", () => {
       }[];
     };
     const targets = jobs.flatMap(({ static_configs: lists }) => lists.flatMap((list) => list.targets));
-    expect(targets.toSorted()).toEqual(commands.map(({ name }) => `${name}:8001`).sort());
+    expect(targets.toSorted()).toEqual([...Object.keys(processes), "redis"].map((name) => `${name}:8001`).sort());
     for (const { words } of commands) expect(words[words.indexOf("--http") + 1]).toBe("8001");
     const mounted = prometheus?.volumes.filter((volume) => volume.startsWith("./")) ?? [];
     expect(mounted.map((volume) => existsSync(path.join(ROOT, "deploy", volume.split(":")[0] ?? "")))).toEqual([

@@ -4,20 +4,23 @@ import fs from "node:fs";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
+import { type Kind, servicesOf, TOOLS } from "./services.ts";
+import { isScraped } from "./scraping.ts";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
-const SOURCES = [
-  "coordinator/http/prometheus.ts",
-  "coordinator/redis/metrics.ts",
-  "storage-node/metrics.ts",
-  "shared/model/certificates.ts",
-];
+const SOURCES: Readonly<Record<Kind, readonly string[]>> = {
+  serve: ["coordinator/http/prometheus.ts", "shared/model/certificates.ts"],
+  redis: ["coordinator/redis/metrics.ts"],
+  node: ["storage-node/metrics.ts"],
+  follow: [],
+};
 const read = (file: string): string => fs.readFileSync(path.join(ROOT, file), "utf8");
 
 /** All metric names in the source, including the three series of each histogram. */
-function declaredNames(): Set<string> {
+function declaredNames(sources = Object.values(SOURCES).flat()): Set<string> {
   const names = new Set<string>();
-  for (const [, kind, name] of SOURCES.map(read)
+  for (const [, kind, name] of sources
+    .map(read)
     .join("\n")
     .matchAll(/\b(counter|gauge|histogram|each)\(\s*"(kv_\w+)"/g)) {
     if (name === undefined) continue;
@@ -48,6 +51,18 @@ describe("metric names", () => {
     expect(used.length).toBeGreaterThan(8);
     expect(used.filter((name) => !declared.has(name))).toEqual([]);
   });
+});
+
+test.each(TOOLS)("%s scrapes every coordinator, node and Redis port that it runs", (tool) => {
+  const servers = servicesOf(tool).filter(({ kind }) => kind !== "follow");
+  expect(servers.length).toBeGreaterThan(1);
+  expect(servers.filter((service) => !isScraped(tool, service)).map(({ name }) => name)).toEqual([]);
+});
+
+test("each metric of an alert is scraped in at least one deployment", () => {
+  const scraped = TOOLS.flatMap((tool) => servicesOf(tool).filter((service) => isScraped(tool, service)));
+  const names = declaredNames(scraped.flatMap(({ kind }) => SOURCES[kind]));
+  expect(namesIn(read("deploy/alerts.yaml")).filter((name) => !names.has(name))).toEqual([]);
 });
 
 test("every panel of the dashboard has a query, and its brackets match", () => {

@@ -22,7 +22,7 @@ const RECIPES = [
     tool: "Compose",
     marker: "compose build",
     processes: { "node-1": "A", "node-2": "B", "node-3": "C", "coordinator-2": "second", "coordinator-1": "first" },
-    clients: ["redis"],
+    clients: ["redis", "prometheus"],
   },
 ];
 
