@@ -33,7 +33,7 @@ RUN mkdir /data && chown node:node /data
 USER node
 WORKDIR /data
 VOLUME /data
-# A storage node needs HOLDFAST_HEALTHCHECK="5001", its port. With TLS, add the TLS flags there.
+# A storage node needs HOLDFAST_HEALTHCHECK="5001", its port. For TLS, see healthcheck.mjs.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=20s --retries=3 CMD ["node", "/app/deploy/healthcheck.mjs"]
 STOPSIGNAL SIGTERM
 CMD ["runtime", "serve", "--no-http"]

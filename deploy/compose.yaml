@@ -6,11 +6,16 @@
 # coordinator serves REST. A standby redirects /admin, to a name that only containers can resolve.
 name: holdfast
 
+# A directory, because the mount of a single file would not follow a rename.
+x-secrets: &secrets ./secrets/holdfast:/etc/holdfast:ro
+
 x-holdfast: &holdfast
   image: holdfast
   pull_policy: never
-  environment: &environment
-    HOLDFAST_TOKEN: ${HOLDFAST_TOKEN:?is missing. Create deploy/.env as deploy/README.md says}
+  environment:
+    HOLDFAST_SECRETS: /etc/holdfast
+    # A cluster of 0.9.0 has its token in .env. If it is set, it wins over the file.
+    HOLDFAST_TOKEN: ${HOLDFAST_TOKEN:-}
     HOLDFAST_HEALTHCHECK: "8001 --ready"
   restart: unless-stopped
   stop_grace_period: 30s
@@ -33,21 +38,21 @@ services:
     command: >-
       node_server 5001 --id A --host 0.0.0.0 --advertise node-1:5001 --http 8001 --data-dir /data/node
       --join coordinator-1:7401 --join coordinator-2:7401 --insecure
-    volumes: ["node-1:/data"]
+    volumes: ["node-1:/data", *secrets]
 
   node-2:
     <<: *holdfast
     command: >-
       node_server 5001 --id B --host 0.0.0.0 --advertise node-2:5001 --http 8001 --data-dir /data/node
       --join coordinator-1:7401 --join coordinator-2:7401 --insecure
-    volumes: ["node-2:/data"]
+    volumes: ["node-2:/data", *secrets]
 
   node-3:
     <<: *holdfast
     command: >-
       node_server 5001 --id C --host 0.0.0.0 --advertise node-3:5001 --http 8001 --data-dir /data/node
       --join coordinator-1:7401 --join coordinator-2:7401 --insecure
-    volumes: ["node-3:/data"]
+    volumes: ["node-3:/data", *secrets]
 
   # Creates the cluster if all nodes are new. After that, both coordinators are equal. Each of them
   # exits, and is restarted, until the nodes answer.
@@ -57,7 +62,7 @@ services:
       runtime serve --host 0.0.0.0 --advertise coordinator-1:7401 --port 7401 --http 8001
       --cluster-file /data/cluster.json --create --join node-1:5001 --join node-2:5001 --join node-3:5001 --insecure
     ports: ["127.0.0.1:8001:8001"]
-    volumes: ["coordinator-1:/data"]
+    volumes: ["coordinator-1:/data", *secrets]
 
   coordinator-2:
     <<: *holdfast
@@ -65,7 +70,7 @@ services:
       runtime serve --host 0.0.0.0 --advertise coordinator-2:7401 --port 7401 --http 8001
       --cluster-file /data/cluster.json --join node-1:5001 --join node-2:5001 --join node-3:5001 --insecure
     ports: ["127.0.0.1:8002:8001"]
-    volumes: ["coordinator-2:/data"]
+    volumes: ["coordinator-2:/data", *secrets]
 
   # redis-cli --askpass; the password is the token. It is restarted until there is a cluster.
   redis:
@@ -73,16 +78,20 @@ services:
     command: >-
       runtime redis --host 0.0.0.0 --port 6379 --http 8001 --connect coordinator-1:7401,coordinator-2:7401 --insecure
     ports: ["127.0.0.1:6379:6379"]
+    volumes: [*secrets]
 
-  # Prometheus reads the token only from a file. /dev/shm is in memory, and world-writable.
+  # Prometheus reads the token only from a file. Without a read token, it gets the one in .env.
+  # /dev/shm is in memory, and world-writable.
   prometheus:
     image: prom/prometheus:v3.5.0
-    environment: *environment
+    environment:
+      HOLDFAST_TOKEN: ${HOLDFAST_TOKEN:-}
     entrypoint:
       - sh
       - -c
       - >-
-        umask 077 && echo "$$HOLDFAST_TOKEN" > /dev/shm/token &&
+        umask 077 && rm -f /dev/shm/token && echo "$$HOLDFAST_TOKEN" > /dev/shm/token &&
+        if [ -e /etc/holdfast/read-token ]; then ln -sf /etc/holdfast/read-token /dev/shm/token; fi &&
         exec prometheus --config.file=/etc/prometheus/prometheus.yaml --storage.tsdb.path=/prometheus
     restart: unless-stopped
     read_only: true
@@ -94,6 +103,7 @@ services:
     volumes:
       - ./prometheus.yaml:/etc/prometheus/prometheus.yaml:ro
       - ./alerts.yaml:/etc/prometheus/alerts.yaml:ro
+      - ./secrets/prometheus:/etc/holdfast:ro
       - prometheus:/prometheus
 
 networks:

@@ -6,8 +6,8 @@
 // Restart a process that does not answer a ping. Wait for one that is not ready before you stop the
 // next: it may lack others, and a restart would not help.
 //
-// Without arguments it uses those in HOLDFAST_HEALTHCHECK. It needs no token. With TLS, pass the
-// flags --tls-ca, --tls-cert and --tls-key of the process, and --host with a name in its
+// Without arguments it uses those in HOLDFAST_HEALTHCHECK. It needs no token. With TLS, it needs
+// the HOLDFAST_SECRETS or the --tls-* flags of the process, and --host with a name in its
 // certificate.
 //
 // Docker runs this every few seconds, so it loads only what it needs.
@@ -52,7 +52,8 @@ async function notReady() {
 
 async function credentials() {
   const files = { tlsCa: values["tls-ca"], tlsCert: values["tls-cert"], tlsKey: values["tls-key"] };
-  if (Object.values(files).every((file) => file === undefined)) return {};
+  const { HOLDFAST_SECRETS } = process.env;
+  if (!HOLDFAST_SECRETS && Object.values(files).every((file) => file === undefined)) return {};
   const { loadSecurity } = await import("../dist/shared/net/security.js");
-  return loadSecurity(files, {}).credentials;
+  return { tls: loadSecurity(files, { HOLDFAST_SECRETS }).credentials.tls };
 }

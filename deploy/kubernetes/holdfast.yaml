@@ -103,10 +103,9 @@ spec:
               --join holdfast-node-2.holdfast-node.$NAMESPACE.svc:5001";
               if [ "$POD_NAME" = holdfast-coordinator-0 ]; then nodes="$nodes --create"; fi;
               exec runtime serve --host "$host" --port 7401 --http 8001 --health 8002
-              --advertise "$POD_NAME.holdfast-coordinator.$NAMESPACE.svc:7401" --cluster-file /data/cluster.json
-              --token-file /etc/holdfast/token/token --tls-ca /etc/holdfast/tls/ca.pem
-              --tls-cert /etc/holdfast/tls/cert.pem --tls-key /etc/holdfast/tls/key.pem $nodes
+              --advertise "$POD_NAME.holdfast-coordinator.$NAMESPACE.svc:7401" --cluster-file /data/cluster.json $nodes
           env:
+            - { name: HOLDFAST_SECRETS, value: /etc/holdfast/secrets }
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
           ports:
@@ -139,9 +138,18 @@ spec:
             limits: { memory: 2Gi }
           volumeMounts:
             - { name: data, mountPath: /data }
+            - { name: secrets, mountPath: /etc/holdfast/secrets, readOnly: true }
+            # For commands that name the paths of 0.9.0.
             - { name: token, mountPath: /etc/holdfast/token, readOnly: true }
             - { name: tls, mountPath: /etc/holdfast/tls, readOnly: true }
       volumes:
+        - name: secrets
+          projected:
+            defaultMode: 0440
+            sources:
+              - secret: { name: holdfast-token }
+              - secret: { name: holdfast-read-token, optional: true }
+              - secret: { name: holdfast-tls }
         - { name: token, secret: { secretName: holdfast-token, defaultMode: 0440 } }
         - { name: tls, secret: { secretName: holdfast-tls, defaultMode: 0440 } }
   volumeClaimTemplates:
@@ -199,9 +207,8 @@ spec:
               --advertise "$POD_NAME.holdfast-node.$NAMESPACE.svc:5001" --zone "$ZONE"
               --join "holdfast-coordinator-0.holdfast-coordinator.$NAMESPACE.svc:7401"
               --join "holdfast-coordinator-1.holdfast-coordinator.$NAMESPACE.svc:7401"
-              --token-file /etc/holdfast/token/token --tls-ca /etc/holdfast/tls/ca.pem
-              --tls-cert /etc/holdfast/tls/cert.pem --tls-key /etc/holdfast/tls/key.pem
           env:
+            - { name: HOLDFAST_SECRETS, value: /etc/holdfast/secrets }
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
             # Pods have this label since Kubernetes 1.35. Without it, the text is empty: no zone.
@@ -238,9 +245,18 @@ spec:
             limits: { memory: 2Gi }
           volumeMounts:
             - { name: data, mountPath: /data }
+            - { name: secrets, mountPath: /etc/holdfast/secrets, readOnly: true }
+            # For commands that name the paths of 0.9.0.
             - { name: token, mountPath: /etc/holdfast/token, readOnly: true }
             - { name: tls, mountPath: /etc/holdfast/tls, readOnly: true }
       volumes:
+        - name: secrets
+          projected:
+            defaultMode: 0440
+            sources:
+              - secret: { name: holdfast-token }
+              - secret: { name: holdfast-read-token, optional: true }
+              - secret: { name: holdfast-tls }
         - { name: token, secret: { secretName: holdfast-token, defaultMode: 0440 } }
         - { name: tls, secret: { secretName: holdfast-tls, defaultMode: 0440 } }
   volumeClaimTemplates:

@@ -14,7 +14,8 @@ spec:
       scheme: https
       interval: 15s
       authorization:
-        credentials: { name: holdfast-token, key: token }
+        # The script `apply` makes this secret.
+        credentials: { name: holdfast-read-token, key: read-token }
       tlsConfig:
         serverName: localhost
         ca: { secret: { name: holdfast-tls, key: ca.pem } }

@@ -121,7 +121,7 @@ describe("deploy/compose.yaml", () => {
     const targets = jobs.flatMap(({ static_configs: lists }) => lists.flatMap((list) => list.targets));
     expect(targets.toSorted()).toEqual([...Object.keys(processes), "redis"].map((name) => `${name}:8001`).sort());
     for (const { words } of commands) expect(words[words.indexOf("--http") + 1]).toBe("8001");
-    const mounted = prometheus?.volumes.filter((volume) => volume.startsWith("./")) ?? [];
+    const mounted = prometheus?.volumes.filter((volume) => /^\.\/(?!secrets\/)/.test(volume)) ?? [];
     expect(mounted.map((volume) => existsSync(path.join(ROOT, "deploy", volume.split(":")[0] ?? "")))).toEqual([
       true,
       true,
@@ -257,7 +257,8 @@ describe("deploy/systemd", () => {
     const [, command = "", rest = ""] =
       /^ExecStart=\/usr\/bin\/(\S+) (.*)$/m.exec(read(`deploy/systemd/${unit}`)) ?? [];
     const program = { "holdfast-node": "node_server", holdfast: "runtime" }[command] ?? "";
-    expect(unknownFlags([program, ...rest.split(" ")])).toEqual([]);
+    const [, example = ""] = /^# +OPTIONS=(.*)$/m.exec(read(`deploy/systemd/${unit}`)) ?? [];
+    expect(unknownFlags([program, ...rest.replace("$OPTIONS", example).split(" ")])).toEqual([]);
     expect(rest).not.toContain("%d"); // systemd 247 to 250 do not know it
   });
 

@@ -3,13 +3,14 @@
 import fs from "node:fs";
 import path from "node:path";
 import { afterEach, describe, expect, test } from "vitest";
-import { examplesOf, ROOT, Terminal } from "../docs/terminal.ts";
+import { ROOT, Terminal } from "../docs/terminal.ts";
 import { Authority } from "../support/certificates.ts";
 import { PATIENT } from "../support/patient.ts";
 import { until } from "../support/polling.ts";
 import { closeEverything, expectAllServed, expectKept, loadOn } from "../support/processes/cluster-checks.ts";
 import { ClusterProcess } from "../support/processes/cluster-process.ts";
 import { buildRelease, hasReleases, PREVIOUS_RELEASE } from "../support/processes/release.ts";
+import { blockWith } from "./services.ts";
 
 const RECIPES = [
   {
@@ -26,13 +27,19 @@ const RECIPES = [
   },
 ];
 
-function blockWith(marker: string): string {
-  return examplesOf("deploy/README.md").find(({ text }) => text.includes(marker))?.text ?? "false";
-}
+/** Stands in for the group holdfast. Only root may name a foreign one. */
+const GROUP = process.getuid?.() === 0 ? 54_321 : process.getgid?.();
+const SECRETS = ["token", "ca.pem", "cert.pem", "key.pem"];
 
 /** Writes the command `update`. Like a reader's shell, it has no `set -e`. */
 function install(terminal: Terminal, recipe: string, restart: string): void {
-  terminal.writeCommand("bin/update", recipe);
+  const secrets = path.join(terminal.folder, "etc");
+  fs.mkdirSync(secrets, { mode: 0o700 });
+  for (const name of [...SECRETS, "ca.key"]) fs.writeFileSync(path.join(secrets, name), "", { mode: 0o600 });
+  terminal.writeCommand(
+    "bin/update",
+    recipe.replaceAll("/etc/holdfast", secrets).replace("chgrp holdfast", `chgrp ${GROUP}`),
+  );
   terminal.writeCommand("bin/restart", `echo "restart $1"; ${restart}`);
   for (const name of ["npm", "cp"]) terminal.writeCommand(`bin/${name}`, "");
   terminal.writeCommand("bin/systemctl", '[ "$1" = daemon-reload ] || restart "$2"');
@@ -88,14 +95,22 @@ describe.each(RECIPES)("the update for $tool", ({ marker, processes, clients }) 
   });
 });
 
-test("the function for systemd waits for a cluster with a token and TLS", async () => {
+test("the update for systemd lets the group read the secrets before it installs the units", async () => {
+  await using terminal = await Terminal.open();
+  install(terminal, blockWith("try-restart"), "");
+  terminal.writeCommand("bin/cp", `cd etc; stat -c '%a %g' . ${SECRETS.join(" ")}; stat -c %a ca.key; exit 1`);
+  expect(await terminal.shell("! update")).toBe(`750 ${GROUP}\n${`640 ${GROUP}\n`.repeat(SECRETS.length)}600\n`);
+  expect(await terminal.shell("rm etc/key.pem; ! update")).toBe("");
+});
+
+test("with the variables for systemd, a command waits for a cluster with a token and TLS", async () => {
   await using terminal = await Terminal.open();
   using authority = new Authority();
   const { ca, cert, key } = authority.issue();
   await terminal.shell(`cp ${ca} ca.pem; cp ${cert} cert.pem; cp ${key} key.pem; echo token-of-this-cluster > token`);
   await terminal.shell("holdfast up --detach --token-file token --tls-ca ca.pem --tls-cert cert.pem --tls-key key.pem");
-  const defined = blockWith("command holdfast")
-    .replaceAll("/etc/holdfast/", "")
+  const defined = blockWith("export HOLDFAST_SECRETS")
+    .replaceAll("/etc/holdfast", terminal.folder)
     .replaceAll(/db\d\.example/g, "127.0.0.1");
   expect(await terminal.shell(`${terminal.withOwnPorts(defined)}holdfast status --wait`)).toContain("may stop now");
 });

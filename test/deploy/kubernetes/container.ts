@@ -42,15 +42,26 @@ export function entryOf(pod: IPod, image: Image, network: PodNetwork, referenced
 }
 
 /** Writes the files of secrets that are new or have changed. Running pods see them. */
-export function writeSecrets(secrets: readonly ISecret[]): void {
-  for (const secret of secrets) {
-    const folder = secretFolder(secret.metadata?.namespace, secret.metadata?.name);
-    fs.mkdirSync(folder, { recursive: true });
-    for (const [key, base64] of Object.entries(secret.data ?? {})) {
-      const file = path.join(folder, key);
-      if (!fs.existsSync(file) || fs.readFileSync(file, "base64") !== base64) fs.writeFileSync(file, base64, "base64");
-    }
+export function writeSecrets(secrets: readonly ISecret[], pods: readonly IPod[]): void {
+  for (const secret of secrets) writeSecret(secret, secretFolder(secret.metadata?.namespace, secret.metadata?.name));
+  for (const pod of pods)
+    for (const { name, projected } of pod.spec?.volumes ?? [])
+      for (const { secret } of projected?.sources ?? []) {
+        if (secret?.optional && !secrets.some(({ metadata }) => metadata?.name === secret.name)) continue;
+        writeSecret(named(secrets, pod, secret?.name), projectedFolder(pod, name));
+      }
+}
+
+function writeSecret({ data = {} }: ISecret, folder: string): void {
+  fs.mkdirSync(folder, { recursive: true });
+  for (const [key, base64] of Object.entries(data)) {
+    const file = path.join(folder, key);
+    if (!fs.existsSync(file) || fs.readFileSync(file, "base64") !== base64) fs.writeFileSync(file, base64, "base64");
   }
+}
+
+function projectedFolder(pod: IPod, volume: string): string {
+  return path.join(FOLDER, "projected", pod.metadata?.uid ?? "", volume);
 }
 
 function secretFolder(namespace = "", name = ""): string {
@@ -58,8 +69,13 @@ function secretFolder(namespace = "", name = ""): string {
 }
 
 /** A claim that was deleted and made again has another folder, which is empty. */
-function folderOf({ secret, persistentVolumeClaim }: IVolume, pod: IPod, { claims }: Referenced): string {
+function folderOf(
+  { name, secret, projected, persistentVolumeClaim }: IVolume,
+  pod: IPod,
+  { claims }: Referenced,
+): string {
   if (secret) return secretFolder(pod.metadata?.namespace, secret.secretName);
+  if (projected) return projectedFolder(pod, name);
   const claim = named(claims, pod, persistentVolumeClaim?.claimName);
   const folder = path.join(FOLDER, "volumes", claim.metadata?.uid ?? "");
   fs.mkdirSync(folder, { recursive: true });

@@ -19,7 +19,7 @@ export async function runKubelet(images: ReadonlyMap<string, Image>): Promise<ne
   for (;;) {
     const pods = await list<IPod>("pods");
     const referenced = { claims: await provisionVolumes(), secrets: await list<ISecret>("secrets") };
-    writeSecrets(referenced.secrets);
+    writeSecrets(referenced.secrets, pods);
     publishNames(await list<IService>("services"), pods);
     for (const pod of pods.filter(({ spec }) => spec?.nodeName !== undefined)) {
       if (pod.spec?.containers[0]?.image === BROKEN_IMAGE) {

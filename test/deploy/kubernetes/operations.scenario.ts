@@ -20,6 +20,11 @@ import { FOLDER, quoted, ROOT, sh } from "./shell.ts";
 
 const SERVICE = "holdfast-coordinator.holdfast.svc";
 const UPDATE = "apply holdfast && holdfast status --wait";
+/** What a command needs in a pod of 0.9.0. */
+const OLD_FLAGS = [
+  "--token-file /etc/holdfast/token/token --tls-ca /etc/holdfast/tls/ca.pem",
+  "--tls-cert /etc/holdfast/tls/cert.pem --tls-key /etc/holdfast/tls/key.pem",
+].join(" ");
 const SAMPLE_MS = 200;
 const LOG_LINES_SHOWN = 40;
 
@@ -29,6 +34,7 @@ test("no routine operation fails a request or loses a write", async () => {
   const load = await startLoad();
   const task = (name: string, run: () => Promise<void>): Promise<void> => underLoad(load, name, run);
   await task("apply the new manifests", () => update(NEW_IMAGE, 3));
+  await task("scrape with the read token", scrapePods);
   await task("connect an application", connectApplication);
   await task("add a node", addNode);
   await task("update to an image that does not start", failToUpdate);
@@ -56,7 +62,7 @@ async function startRelease(): Promise<void> {
     `git -C ${quoted(ROOT)} show ${OLD_RELEASE}:deploy/kubernetes/holdfast.yaml | kubectl -n holdfast apply -f -`,
   );
   await allReady(3, OLD_IMAGE);
-  await expect.poll(members).toEqual(numbered("holdfast-node", 3));
+  await expect.poll(() => members(OLD_FLAGS)).toEqual(numbered("holdfast-node", 3));
 }
 
 async function startLoad(): Promise<Load> {
@@ -103,6 +109,18 @@ async function failToUpdate(): Promise<void> {
 
 async function strategies(): Promise<string> {
   return (await sh("kubectl -n holdfast get statefulsets -o jsonpath='{.items[*].spec.updateStrategy.type}'")).stdout;
+}
+
+/** The pods have started without that token. */
+async function scrapePods(): Promise<void> {
+  const monitor = fs.readFileSync(path.join(FOLDER, "deploy/kubernetes/monitoring.yaml"), "utf8");
+  const [, secret, key] = /credentials: \{ name: (\S+), key: (\S+) \}/.exec(monitor) ?? [];
+  const token = atob((await sh(`kubectl -n holdfast get secret ${secret} -o jsonpath='{.data.${key}}'`)).stdout);
+  const curl = `curl -sS --noproxy '*' --cacert ca.pem --cert cert.pem --key key.pem -H 'Authorization: Bearer ${token}'`;
+  for (const { spec } of await pods()) {
+    const url = `https://${spec?.hostname}.${spec?.subdomain}.holdfast.svc:8001/metrics`;
+    await expect.poll(async () => (await sh(`${curl} ${url}`)).stdout).toContain("kv_build_info");
+  }
 }
 
 async function connectApplication(): Promise<void> {
@@ -176,8 +194,8 @@ function readyPods(nodes: number, image: string): unknown[] {
 }
 
 /** The nodes that hold slots. */
-async function members(): Promise<string[]> {
-  const { stdout } = await withHoldfast("holdfast status --json");
+async function members(flags = ""): Promise<string[]> {
+  const { stdout } = await withHoldfast(`holdfast status --json ${flags}`);
   const { nodes } = JSON.parse(stdout) as { readonly nodes: readonly { id: string; slots: number }[] };
   return nodes.flatMap(({ id, slots }) => (slots > 0 ? id : [])).sort();
 }
