@@ -12,10 +12,13 @@ const HEADERS: Readonly<Record<string, object>> = {
   Location: { description: "the operation to poll", schema: TEXT },
 };
 
-/** A coordinator that does not lead redirects these. */
-const REDIRECTED = /^\/admin\b/;
+/**
+ * A standby redirects /admin, a storage node /keys and /batch, and a standby of 0.9.0 all of these.
+ * Clients that were generated from this document have the answer in their types.
+ */
+const REDIRECTED = /^\/(?:apps|usage|hotkeys|keys|batch|atomic|watch|streams|admin)\b/;
 const REDIRECT = {
-  description: "this coordinator does not lead: repeat the request at Location, with the same method and body",
+  description: "this process does not lead: repeat the request at Location, with the same method and body",
   headers: { Location: { description: "the same URL at the leader", schema: TEXT } },
 };
 
