@@ -7,9 +7,11 @@ import type { KvClient } from "../../shared/client/client.ts";
 import type { Change } from "../../shared/client/watches/watch.ts";
 import { KvError } from "../../shared/errors.ts";
 import { LONG } from "../support/long.ts";
+import { listsJournals } from "./scripts/recovery.ts";
 import { sleep } from "./workloads/application.ts";
 import { libraryClient } from "./workloads/library-client.ts";
 import { addMembers } from "./world/members.ts";
+import type { Passing } from "./world/network.ts";
 import { Process } from "./world/process.ts";
 import type { SimulatedNode } from "./world/simulated-node.ts";
 import { installVirtualTime } from "./world/virtual-time.ts";
@@ -129,11 +131,13 @@ async function play(
   steps: readonly Step[],
   without: readonly string[] = [],
   topology: Topology = "three nodes",
+  intercept?: World["network"]["intercept"],
 ): Promise<void> {
   simulateSlots(4);
   const world = new World(1, { disabledRules: new Set(without), alone: topology === "embedded" });
   const ports = topology === "three nodes" ? [5001, 5002, 5003] : [5001];
   world.disks.canBeCopied = true;
+  world.network.intercept = intercept;
   for (const port of ports) world.addNode(`127.0.0.1:${port}`);
   world.startCoordinator();
   addMembers(world, ports.length);
@@ -179,7 +183,8 @@ test("W7: a running client recovers although the epoch has gone back", async () 
   await play(["copy", "put a", "restart", "put a", "restart", "put b", "save cursor", "put back", "put a"]);
 });
 
-// After the commit, the new leader's first cursor comes later than its first change.
+// Catch-up backs off while the journals are not recovered, so the new leader's first cursor comes
+// later than its first change.
 test.each<[string, Step[]]>([
   ["a put", ["put a", "put back"]],
   ["a new key", ["put b", "put back"]],
@@ -187,6 +192,7 @@ test.each<[string, Step[]]>([
   ["a put whose version is issued again", ["put a", "put back", "put a"]],
 ])("W13: %s is lost before a cursor has covered it", async (_name, rest) => {
   const steps: Step[] = ["commit", "snapshot", "check", "copy", "put back", ...rest];
-  await play(steps, [], "one node");
-  await expect(play(steps, ["W13"], "one node")).rejects.toThrow("the running watch");
+  const slowRecovery = (passing: Passing) => (listsJournals(passing) ? 300 : undefined);
+  await play(steps, [], "one node", slowRecovery);
+  await expect(play(steps, ["W13"], "one node", slowRecovery)).rejects.toThrow("the running watch");
 });
