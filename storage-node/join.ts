@@ -1,6 +1,7 @@
 // Adds this node to a cluster (`node_server --join`). Any node or coordinator works as a seed,
 // because each names the leader. Transient errors are retried indefinitely, with exponential
-// backoff. After a permanent one, such as a duplicate id, the node logs it and keeps running.
+// backoff. So is a refused token, because token files are reloaded. After a permanent error, such as
+// a duplicate id, the node logs it and keeps running.
 //
 // A member sends the request too, so that the cluster learns a changed address. It also asks the
 // leader that has contacted it, because the coordinators may have left all of its seeds.
@@ -57,8 +58,11 @@ export async function joinCluster(options: JoinOptions): Promise<boolean> {
     const first = (attempt - 1) % seeds.length;
     return requestJoin({ ...options, addresses: [...seeds.slice(first), ...seeds.slice(0, first)] });
   };
-  const shouldRetry = (error: unknown): boolean =>
-    isRetryable(error) || (options.isHealing === true && error instanceof KvError && error.code !== "CANCELLED");
+  const shouldRetry = (error: unknown): boolean => {
+    if (isRetryable(error)) return true;
+    if (!(error instanceof KvError)) return false;
+    return options.isHealing === true ? error.code !== "CANCELLED" : error.code === "UNAUTHORIZED";
+  };
   try {
     await retryTransient(request, { pauseMs: backoffMs, signal, shouldRetry, onRetry });
     return !signal.aborted;

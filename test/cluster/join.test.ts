@@ -91,6 +91,16 @@ test("a node that the cluster refuses logs the reason and keeps running", async 
   await session.close();
 });
 
+test("a new node with a wrong token joins once its file is corrected", async () => {
+  fs.writeFileSync(path.join(folder, "token"), "the-secret-of-this-cluster");
+  fs.writeFileSync(path.join(folder, "copy"), "the-secret-of-another-cluster");
+  const coordinator = await addressOf(startProgram("runtime", await serveArguments("--token-file", "token"), folder));
+  const joining = node("A", "--join", coordinator, "--token-file", "copy");
+  await logged(joining, "UNAUTHORIZED");
+  fs.copyFileSync(path.join(folder, "token"), path.join(folder, "copy"));
+  await logged(joining, "joined the cluster");
+});
+
 test("a coordinator with --create makes a cluster only if all nodes are new, and finds it when it has lost its files", async () => {
   const first = await addressOf(node("A"));
   const serve = async (...more: string[]): Promise<NodeProcess> =>
