@@ -4,6 +4,7 @@
 // revoked, with a missing or empty file. Each file is judged alone, so a mistake in one does not
 // hold up a revocation in the other.
 
+import { isDeepStrictEqual } from "node:util";
 import { isAppToken } from "../../model/applications.ts";
 import { type Role, ROLES } from "../../protocol/roles.ts";
 import { type Credentials, parseOptionalTokens, parseTokens, TokenSet } from "../auth.ts";
@@ -16,8 +17,8 @@ export interface TokenSource {
   readonly file?: string;
 }
 
-/** The tokens in a file, or why it is invalid. */
-type Reading = readonly string[] | Error;
+/** The tokens in a file, or why it is invalid, for the log. */
+type Reading = readonly string[] | string;
 
 interface PolledFile {
   readonly role: Role;
@@ -62,8 +63,8 @@ export class TokenFiles {
   /** Reads the files once. Never rejects. */
   async poll(log: ReloadLog | undefined): Promise<void> {
     for (const polled of this.#files) {
-      const found = await readTokens(polled).catch((error: Error) => error);
-      const isNews = isSame(found, polled.seen) && !isSame(found, polled.settled);
+      const found = await readTokens(polled).catch((error: Error) => error.message);
+      const isNews = isDeepStrictEqual(found, polled.seen) && !isDeepStrictEqual(found, polled.settled);
       polled.seen = found;
       if (!isNews) continue;
       polled.settled = found;
@@ -72,7 +73,7 @@ export class TokenFiles {
   }
 
   #apply({ role, file, settled }: PolledFile, log: ReloadLog | undefined): void {
-    if (settled instanceof Error) return log?.warn(`the previous tokens stay in use: ${settled.message}`);
+    if (typeof settled === "string") return log?.warn(`the previous tokens stay in use: ${settled}`);
     this.#tokens[role] = settled;
     this.accepted.replace(this.#tokens);
     log?.info(`reloaded ${file}: ${settled.length} ${settled.length === 1 ? "token" : "tokens"}`);
@@ -88,9 +89,4 @@ async function readTokens({ role, file }: PolledFile): Promise<string[]> {
   const tokens = role === "read" ? parseOptionalTokens(text, file) : parseTokens(text, file);
   if (tokens.some(isAppToken)) throw new Error(`${file} has an application's token; remove it`);
   return tokens;
-}
-
-function isSame(a: Reading, b: Reading): boolean {
-  if (a instanceof Error || b instanceof Error) return a instanceof Error && b instanceof Error;
-  return a.join("\n") === b.join("\n");
 }

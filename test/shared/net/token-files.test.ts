@@ -68,6 +68,12 @@ test.each([...EMPTY, ...INVALID])("with %s, the admin tokens stay, and the log s
   expect(await rolesAfter(2, NEW, "")).toBe("none admin none");
 });
 
+test("a second, different mistake is logged, too", async () => {
+  const { warnings, rolesAfter } = mounted();
+  for (const text of ["", "short"]) await rolesAfter(5, text, READER);
+  expect(warnings).toEqual([expect.stringContaining("no token"), expect.stringContaining("a malformed token")]);
+});
+
 test.each(INVALID)("with %s, the read tokens stay", async (_name, text) => {
   const { warnings, rolesAfter } = mounted();
   expect(await rolesAfter(5, OLD, text)).toBe("admin none read");
