@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { connect as connectPlain } from "node:net";
 import { connect as connectTls, type ConnectionOptions } from "node:tls";
-import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from "vitest";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import { credentialsOf } from "../../../shared/client/values/options.ts";
 import { type Credentials, TokenSet } from "../../../shared/net/auth.ts";
@@ -217,13 +217,10 @@ describe("a dialer with a token", () => {
   });
 
   test("reports no connection if its token is refused, and tries again", async () => {
-    const { address, passed, listener } = await portWith({ token: TOKEN });
+    const { address, passed } = await portWith({ token: TOKEN });
+    using checked = vi.spyOn(TokenSet.prototype, "identify");
     const { dialer, log } = dialled(address, { token: WRONG });
-    const seen = new Set<unknown>();
-    await until("three attempts", () => {
-      for (const connection of listener.connections) seen.add(connection);
-      return seen.size >= 3;
-    });
+    await until("three attempts", () => checked.mock.calls.length >= 3);
     dialer.stop();
     expect([log, passed]).toEqual([[], []]);
   });
