@@ -55,7 +55,7 @@ export async function send(
   ];
   const route = routes.find((one) => new RegExp(`^${one.replace(/\{\w+\}/g, "[^/]+")}$`).test(`${method} ${pathname}`));
   if (route !== undefined) use(route, ...parts.map((part) => `${route} ${part}`));
-  return await fetch(href, {
+  const init: RequestInit = {
     method,
     redirect: "manual",
     headers: {
@@ -64,7 +64,11 @@ export async function send(
       ...headers,
     },
     ...(body !== undefined && { body: isRaw ? body : JSON.stringify(body) }),
-  });
+  };
+  // After an aborted stream, `fetch` opens a spare connection, which the server ends with a 408
+  // after 10 s. A request that is sent at that moment has not arrived.
+  const response = await fetch(href, init);
+  return response.status === 408 ? await fetch(href, init) : response;
 }
 
 /** Repeats a request while a release without an election timeout is unavailable. */
