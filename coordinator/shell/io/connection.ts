@@ -159,9 +159,9 @@ export class CoordinatorConnection {
   }
 
   /** Whether another leader may answer soon. A cluster without a majority is not waited for. */
-  async #isFailover({ code }: KvError, session: Session): Promise<boolean> {
+  async #isFailover({ code, details }: KvError, session: Session): Promise<boolean> {
     if (session.isNode) return false;
-    if (code === "TIMEOUT") return session.awaitsAnswer;
+    if (code === "TIMEOUT") return "op" in details; // it is this side's own, so the leader has not answered
     if (code !== "NO_LEADER" || !session.open)
       return ["NO_LEADER", "NOT_LEADER", "SHUTTING_DOWN", "LOST"].includes(code);
     const { hello } = await this.#replace(session, session.address);

@@ -328,9 +328,10 @@ describe("which process gets a command", () => {
     ["LOST LOST LOST", 4],
   ])("a silent connection costs one of three attempts: after %s, a put exits with %i", async (codes, expected) => {
     const cluster = clusterWithKeys(1);
-    const errors = codes.split(" ").map((code) => new KvError(code as KvError["code"], "not now"));
+    const errors = codes.split(" ").map((code) => new KvError(code as KvError["code"], "not now", { op: "put" }));
     cluster.override = () => (errors.length > 0 ? Promise.reject(errors.shift()) : undefined);
-    const silent = { awaitsAnswer: true, giveUpIfSilent: async () => {} };
+    // It has answered another request meanwhile, such as the periodic hello.
+    const silent = { awaitsAnswer: false, giveUpIfSilent: async () => {} };
     const connect = () => Promise.resolve(Object.assign(cluster.session(), silent));
     const { status } = await runWords(["put", "a", "b"], { connect });
     expect([status, errors]).toEqual([expected, []]);
