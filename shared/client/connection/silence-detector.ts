@@ -11,6 +11,8 @@ const POLL_INTERVAL_MS = 250;
 const SILENT_POLLS_MAX = 4;
 /** A call is reported this long before its deadline, so that a takeover can still postpone it. */
 const STUCK_LEFT_MS = 750;
+/** After so long a gap between two polls, a call may have missed that report. */
+const STALL_MS_MIN = 500;
 
 export class SilenceDetector {
   readonly #timer: NodeJS.Timeout;
@@ -21,10 +23,12 @@ export class SilenceDetector {
   #chunksReceived = 0;
   #firstDeadlineAtMs = Infinity;
   #silentPolls = 0;
+  #polledAtMs = monotonicMs();
 
   /**
    * @param onSilence Called once a second while the leader is silent, and while a call is stuck.
    * @param onProgress Called while a call nears its deadline, and the leader answers others.
+   * Also after a stall of this process, which could then neither ask nor read an answer.
    */
   constructor(
     current: () => Session | null,
@@ -42,7 +46,9 @@ export class SilenceDetector {
   }
 
   #poll(): void {
-    const session = this.#current();
+    const [session, nowMs] = [this.#current(), monotonicMs()];
+    if (nowMs - this.#polledAtMs >= STALL_MS_MIN) this.#onProgress();
+    this.#polledAtMs = nowMs;
     this.#reportSilence(session);
     this.#reportStuckCall(session);
   }
