@@ -154,3 +154,16 @@ test("a rotation needs no restart, causes no election, fails no call, and locks 
   await until("the copy", async () => (await other.get("w"))?.text() === "42");
   await soon(async () => expect((await machines.status()).followers).toHaveLength(2));
 });
+
+test("status --wait names a node that has missed a rotation, although its old connections work", async () => {
+  using authority = new Authority();
+  const machines = await Machines.startWithSecrets(folder, authority);
+  fs.writeFileSync(path.join(folder, "forgotten"), OLD, { mode: 0o600 });
+  await machines.stop(3, "node");
+  await machines.start(3, "node", "--token-file", "forgotten");
+  await machines.wait();
+  const reloading = (): string[] => machines.logs.filter((log) => log !== machines.logOf(3, "node"));
+  for (const tokens of [[OLD, NEW], [NEW, OLD], [NEW]]) await edit("token", tokens, reloading);
+  expect((await machines.status()).nodes.map(({ state }) => state)).toEqual(["up", "up", "up"]);
+  await soon(() => expect(machines.status("--wait", "1")).rejects.toThrow("node db3 refuses this token"));
+});

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { isRetryable } from "../../../shared/client/requests/retries/retry-transient.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
-import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
+import type { NodeStatus, StatusAnswer } from "../../../shared/protocol/client-messages.ts";
 import { STEADY_MS, StopCheck, type Verdict } from "../stop-check.ts";
 import { escaped } from "../text.ts";
 import type { CoordinatorConnection } from "./connection.ts";
@@ -63,7 +63,20 @@ async function poll(check: StopCheck, { connection, connect, signal }: WaitOptio
   }
   const answeredAtMs = monotonicMs();
   const confirmed = await Promise.all(answer.standbys.map((address) => standsBy(address, answer, connect)));
-  return { ...check.judge(answer, confirmed.includes(true), answeredAtMs), answer };
+  const verdict = check.judge(answer, confirmed.includes(true), answeredAtMs);
+  const refusals = verdict.mayStop ? await Promise.all(answer.nodes.map((node) => refusalOf(node, connect))) : [];
+  return refusals.flat().length > 0 ? check.blocked(refusals.flat()) : { ...verdict, answer };
+}
+
+/** A node that has missed a rotation keeps its open connections, but refuses a restarted process. */
+async function refusalOf({ id, address }: NodeStatus, connect: WaitOptions["connect"]): Promise<string[]> {
+  try {
+    await (await connect(address)).close();
+    return [];
+  } catch (error) {
+    if (!(error instanceof KvError)) throw error;
+    return error.code === "UNAUTHORIZED" ? [`node ${id} refuses this token`] : [];
+  }
 }
 
 async function standsBy(address: string, { leader }: StatusAnswer, connect: WaitOptions["connect"]): Promise<boolean> {

@@ -77,6 +77,10 @@ export class Machines {
     return [...this.#running.values()].map(({ said }) => said());
   }
 
+  logOf(machine: Machine, unit: Unit): string | undefined {
+    return this.#running.get(`${unit} ${machine}`)?.said();
+  }
+
   portOf(kind: keyof typeof PORT_OFFSETS, machine: Machine = 1): number {
     return this.#firstPort + PORT_OFFSETS[kind] + machine - 1;
   }
@@ -85,8 +89,8 @@ export class Machines {
     return ([1, 2] as const).map((machine) => `127.0.0.1:${this.portOf("coordinator", machine)}`);
   }
 
-  async start(machine: Machine, unit: Unit): Promise<void> {
-    const started = unit === "node" ? this.#startNode(machine) : this.#startCoordinator(machine);
+  async start(machine: Machine, unit: Unit, ...nodeFlags: string[]): Promise<void> {
+    const started = unit === "node" ? this.#startNode(machine, nodeFlags) : this.#startCoordinator(machine);
     this.#running.set(`${unit} ${machine}`, started);
     await started.ready;
   }
@@ -123,9 +127,9 @@ export class Machines {
     return JSON.parse(stdout) as StatusAnswer;
   }
 
-  #startNode(machine: Machine): NodeProcess {
+  #startNode(machine: Machine, flags: readonly string[]): NodeProcess {
     const own = `${this.portOf("node", machine)} --data-dir db${machine}/node --id db${machine} --zone z${machine}`;
-    return this.#serve("node_server", [own, ...this.coordinators].join(" --join "));
+    return this.#serve("node_server", [[own, ...this.coordinators].join(" --join "), ...flags].join(" "));
   }
 
   #startCoordinator(machine: Machine): NodeProcess {
