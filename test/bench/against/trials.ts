@@ -2,7 +2,7 @@
 import { NEW_CONNECTIONS } from "../connections.ts";
 import type { Flags } from "../flags.ts";
 import { turn as jobsTurn } from "../jobs.ts";
-import type { LoadProcess } from "../load/load-process.ts";
+import { type LoadProcess, together } from "../load/load-process.ts";
 import { LARGE, MAIN, OURS, QUICK_KEYS, SMALL, VALUE_BYTES, type Workload, workload } from "../load/workload.ts";
 import { inNewCluster } from "../new-cluster.ts";
 import { measureTurn, type Turn } from "../rounds.ts";
@@ -45,6 +45,19 @@ function keys(asked: Workload, over: "library" | "rest" = "library"): Trial {
       const target = over === "rest" ? { store: over, address: store.http ?? "" } : store.target;
       return [[asked.name, await measureTurn(load, { target, roles: store.roles }, asked, measureMs)]];
     },
+  };
+}
+
+/** The callers of several processes compete for few keys. */
+function busy(what: string, work: Workload["work"], callers: number, keys = 1): Trial {
+  const name = `busy: ${what}, ${PROCESSES} × ${callers / PROCESSES} callers`;
+  const asked = workload(name, work, callers / PROCESSES, { keys });
+  return {
+    name,
+    processes: PROCESSES,
+    turn: async ({ store, loads }, ms) => [
+      [name, together(await Promise.all(loads.map((load) => measureTurn(load, store, asked, ms))))],
+    ],
   };
 }
 
@@ -97,6 +110,10 @@ const ALL: readonly Trial[] = [
   ...[1, 64].flatMap((inFlight) =>
     TRANSACTIONS.map((work) => keys(workload(`transactions, ${inFlight} at once: ${work}`, work, inFlight))),
   ),
+  busy("transactions on one key", "get and put", 100),
+  busy("transactions on 50 keys", "get and put", 100, 50),
+  busy("update of one record", "update", 4),
+  busy("update of one record", "update", 100),
 ];
 
 export function trialsFor({ only, quick }: Pick<Flags, "only" | "quick">): readonly Trial[] {

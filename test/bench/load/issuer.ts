@@ -33,6 +33,7 @@ export function issuerOf(asked: Workload, seed: number): Issuer {
     case "get and put":
     case "put only":
     case "insert":
+    case "update":
     case "scan":
     case "tx.scan":
       return (caller) => caller.transact(work, key(), value);

@@ -34,6 +34,16 @@ export const TRANSACTIONS = {
     const prepared = notes.prepare();
     return (author, text) => prepared.then(() => notes.insert({ author, text }));
   },
+  update: (kv) => {
+    const notes = kv.collection("edited", { schema });
+    const prepared = notes.prepare();
+    let edits = 0;
+    return async (id, text) => {
+      await prepared;
+      const author = `${process.pid} ${++edits}`;
+      return (await notes.update(id, { author })) ?? (await notes.put({ id, author, text }));
+    };
+  },
   scan: (kv) => scanning(kv, false),
   "tx.scan": (kv) => scanning(kv, true),
 } satisfies Readonly<Record<string, (kv: KvClient) => Transact>>;

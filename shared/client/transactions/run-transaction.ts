@@ -1,0 +1,70 @@
+// The runs of one transaction. After a conflict, its function runs again in its turn.
+import { KvError } from "../../errors.ts";
+import { TURN_MS } from "../../limits.ts";
+import { monotonicMs } from "../../process/clock.ts";
+import { CONCURRENT, conflictingKey, retryConflicts } from "../requests/retries/retry-conflicts.ts";
+import { type CommitOptions, NO_OPTIONS } from "../values/options.ts";
+import type { WriteTracker } from "../warnings/forgotten-tx.ts";
+import { type Store, Transaction, type Work } from "./transaction.ts";
+import { TAKES_NO_TURNS, Turn } from "./turn.ts";
+
+export const RUNS_MAX = 20;
+const SELF_CONFLICT =
+  ". If its function writes there without tx, that is the cause, and the write was applied in each attempt";
+const TOO_SLOW = `. Its function takes over ${TURN_MS} ms, so other transactions do not wait for it: move slow work out of it`;
+
+export interface TransactionOptions extends CommitOptions {
+  readonly [TAKES_NO_TURNS]?: true;
+}
+
+/**
+ * @param work May run several times.
+ * @param tracker If it is a function of the application, which may also write without `tx`.
+ */
+export async function runTransaction<Result>(
+  store: Store,
+  work: Work<Result>,
+  options: TransactionOptions = NO_OPTIONS,
+  tracker?: WriteTracker,
+): Promise<Result> {
+  const { timeoutMs, signal } = options;
+  const deadlineAtMs = monotonicMs() + (timeoutMs ?? Infinity);
+  const turn = store.internals && !options[TAKES_NO_TURNS] ? new Turn(store.internals, options) : undefined;
+  const tracked: Work<Result> = tracker ? (tx) => tracker.track(tx, work) : work;
+  let latest: Transaction;
+  const begin = (): Transaction => (latest = new Transaction(store, options, deadlineAtMs, turn));
+  const run = (): Promise<PromiseSettledResult<Result>> => {
+    const tx = begin();
+    return Transaction.run(tx, tracked).catch((error: unknown) => {
+      // A wrong assumption is no sign of contention, so it needs no backoff.
+      if (Transaction.wasMisled(tx, error)) return Transaction.run(begin(), tracked);
+      throw error;
+    });
+  };
+  let ended: PromiseSettledResult<Result>;
+  try {
+    ended = await retryConflicts(run, {
+      runsMax: RUNS_MAX,
+      backoff: turn?.backoff ?? CONCURRENT,
+      deadlineAtMs,
+      signal,
+      beforeRetry: turn && (() => turn.take(Transaction.usedKeys(latest))),
+      rangeAt: (prefix) => Transaction.rangeAt(latest, prefix),
+    });
+  } catch (error) {
+    const advice = turn?.isTooSlow ? TOO_SLOW + SELF_CONFLICT : SELF_CONFLICT;
+    throw tracker ? narrowed(error, conflictingKey(error) === undefined ? "" : advice) : error;
+  } finally {
+    turn?.leave();
+  }
+  // Thrown outside the loop: a CONDITION_FAILED from the function itself is no conflict.
+  if (ended.status === "rejected") throw ended.reason;
+  return ended.value;
+}
+
+/** "Nothing was changed" would also speak for the writes that the function has made without `tx`. */
+function narrowed(error: unknown, advice: string): unknown {
+  if (!(error instanceof KvError)) return error;
+  const text = error.message.replace("nothing was changed", "the transaction changed nothing") + advice;
+  return text === error.message ? error : new KvError(error.code, text, error.details);
+}
