@@ -6,12 +6,11 @@ import { SEED } from "../support/seed.ts";
 import { APPLICATION, secludeLeader, withDefaults } from "./scripts/failovers.ts";
 import { FIRST, ScriptedCluster, SECOND } from "./scripts/script.ts";
 import { sleep } from "./workloads/application.ts";
-import { type Caller, CALLS, EVERYDAY_CALLS, RANGE_CALLS } from "./workloads/everyday-calls.ts";
+import { type Caller, CALLS, EVERYDAY_CALLS } from "./workloads/everyday-calls.ts";
 import { libraryClient } from "./workloads/library-client.ts";
 import { Process } from "./world/process.ts";
 import type { World } from "./world/world.ts";
 
-const KINDS = { ...EVERYDAY_CALLS, ...RANGE_CALLS };
 const FAULT_AT_MS = 500;
 /** These calls are in flight at the fault. The others are spread over the whole failover. */
 const BURST = { calls: 12, ms: 8 };
@@ -44,7 +43,7 @@ async function connectGroup(world: World, kind: string, size: number): Promise<G
     const kv = root.prefix(`${group.name}:`);
     await kv.put("key", "value");
     group.clients.push(root);
-    group.callers.push(await KINDS[kind]!(kv, client));
+    group.callers.push(await EVERYDAY_CALLS[kind]!(kv, client));
   }
   return group;
 }
@@ -75,7 +74,9 @@ describe.each(Object.entries(FAULTS))(`with the leader %s (seed ${SEED})`, (_nam
     const { world } = cluster;
     const problems = await withDefaults(cluster, async () => {
       // known-limitations.md: a write that this leader refuses cannot follow a later, unknown one.
-      const kinds = Object.keys(KINDS).filter((kind) => fault !== secludeLeader || !kind.endsWith("times out"));
+      const kinds = Object.keys(EVERYDAY_CALLS).filter(
+        (kind) => fault !== secludeLeader || !kind.endsWith("times out"),
+      );
       const groups = await Promise.all(kinds.flatMap((kind) => [1, 3].map((size) => connectGroup(world, kind, size))));
       world.timers.after(FAULT_AT_MS, () => fault(world));
       return (await Promise.all(groups.map((group) => problemsOf(world, group)))).flat();

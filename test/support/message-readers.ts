@@ -49,7 +49,7 @@ const ALLOWED: Readonly<Record<string, Readonly<Record<string, number>>>> = {
   },
   "it says of what the claim is true that nothing was changed": {
     "shared/client/collections/writes/insert-many.ts": 1,
-    "shared/client/transactions/transaction.ts": 1,
+    "shared/client/transactions/run-transaction.ts": 1,
   },
   "it is layout: line breaks, punctuation, and saying a thing once": {
     "coordinator/http/console/static/cluster/cluster.js": 1,

@@ -25,6 +25,10 @@ export class CloseGate {
     return this.#state !== "open" && (this.#state === "shut" || !this.#isContinuing);
   }
 
+  get isOpen(): boolean {
+    return this.#state === "open";
+  }
+
   get isContinuing(): boolean {
     return this.#isContinuing;
   }

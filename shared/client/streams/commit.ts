@@ -112,7 +112,9 @@ export class StreamCommit {
       checks.push({ key: lockKey(stream), version: null }); // S2
       changes.push(...encodeChunks(id, own, this.#store.valueBytesMax()));
     }
-    return { id, request: { checks, changes }, count: this.#countIn(messages) };
+    // T17: a refusal splits the batch, so that only an addition that gives way gets it.
+    const givesWay = additions.some((addition) => addition.givesWay) || undefined;
+    return { id, request: { checks, changes, givesWay }, count: this.#countIn(messages) };
   }
 
   /** @returns undefined if it has not committed, and may be tried again */

@@ -63,6 +63,7 @@ export class Atomic {
   readonly #changes: KeyChange[] = [];
   readonly #messages: NewMessage[] = [];
   readonly #preconditions: Precondition[] = [];
+  #givesWay: true | undefined;
   #isCommitted = false;
 
   /** Use `kv.atomic()`. */
@@ -85,6 +86,11 @@ export class Atomic {
   /** For transactions: the ranges that they have read. */
   static checkRanges(changes: Atomic, ranges: readonly AtomicCheck[]): void {
     changes.#checks.push(...ranges);
+  }
+
+  /** For transactions: the leader may refuse the commit for the sake of an older one (T17). */
+  static giveWay(changes: Atomic): void {
+    changes.#givesWay = true;
   }
 
   /** For adapters: the commit waits for this before it sends anything, and fails with it. */
@@ -199,7 +205,8 @@ export class Atomic {
     this.#isCommitted = true;
     atomicBytes(this.#checks, this.#changes);
     if (this.#preconditions.length > 0) await Promise.all(this.#preconditions.map((holds) => holds(options)));
-    return await this.#host.commit({ checks: this.#checks, changes: this.#changes }, this.#messages, options);
+    const request = { checks: this.#checks, changes: this.#changes, givesWay: this.#givesWay };
+    return await this.#host.commit(request, this.#messages, options);
   }
 
   #checkIsOpen(): void {

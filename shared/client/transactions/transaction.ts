@@ -1,6 +1,6 @@
 // `kv.transaction`: serializable, optimistic transactions. The function reads keys and buffers
 // writes. The commit is one `atomic` request that also validates the versions and ranges that were
-// read. After a conflict, the function runs again.
+// read. After a conflict, the function runs again (run-transaction.ts).
 //
 // Reads are not from a snapshot. So the function's result or exception only counts once its read
 // set has been validated.
@@ -13,10 +13,10 @@ import { givenOf, type KeyChange } from "../../protocol/atomic.ts";
 import { Atomic } from "./atomic.ts";
 import { bufferedEntry } from "./buffered-entry.ts";
 import { type OwnPage, RangeReads } from "./range-reads.ts";
-import { CLIENT_INTERNALS } from "../requests/client-internals.ts";
+import { CLIENT_INTERNALS, type ClientInternals } from "../requests/client-internals.ts";
 import { type Committed, rejected, type ScanPageWithEntries } from "../requests/results.ts";
 import type { Entry } from "../values/entry.ts";
-import { endTracking, noticeChange, type WriteTracker } from "../warnings/forgotten-tx.ts";
+import { endTracking, noticeChange } from "../warnings/forgotten-tx.ts";
 import { toJson } from "../values/json.ts";
 import {
   type ChangeOptions,
@@ -31,22 +31,22 @@ import {
 } from "../values/options.ts";
 import { onAbort } from "../waits/abort.ts";
 import type { CloseGate } from "../requests/close-gate.ts";
-import { retryConflicts, CONCURRENT, conflictingKey } from "../requests/retries/retry-conflicts.ts";
+import { conflictingKey } from "../requests/retries/retry-conflicts.ts";
 import { unordered } from "../requests/queues/unordered.ts";
 import type { StreamOf } from "../streams/stream.ts";
 import { ReadSet } from "./read-set.ts";
+import type { Turn, UsedKeys } from "./turn.ts";
 
-export const RUNS_MAX = 20;
 /** The read set cannot be validated: too many keys, or a read-only token. */
 const NOT_CHECKABLE: ReadonlySet<ErrorCode> = new Set(["BAD_REQUEST", "TOO_LARGE", "FORBIDDEN"]);
 const COMPARISONS = ["ifVersion", "ifValue", "ifAbsent"] as const;
-const SELF_CONFLICT =
-  ". If its function writes there without tx, that is the cause, and the write was applied in each attempt";
 
-interface Store {
+export interface Store {
   get(key: string, options: OperationOptions): Promise<Entry | null>;
   scanPage(options: ScanPageOptions): Promise<ScanPageWithEntries>;
   atomic(): Atomic;
+  /** Without them, its transactions take no turns. */
+  readonly internals?: ClientInternals | undefined;
 }
 
 interface Reads {
@@ -60,10 +60,11 @@ export function continuing(client: Store, gate: CloseGate): Store {
     get: (key, options) => gate.continue(() => client.get(key, options)),
     scanPage: (options) => gate.continue(() => client.scanPage(options)),
     atomic: () => gate.continue(() => client.atomic()),
+    internals: CLIENT_INTERNALS.get(client),
   };
 }
 
-type Work<Result> = (transaction: Transaction) => Promise<Result> | Result;
+export type Work<Result> = (transaction: Transaction) => Promise<Result> | Result;
 
 /**
  * running → committing → sealed, or running → aborted.
@@ -90,6 +91,8 @@ export class Transaction {
   readonly #options: CommitOptions;
   /** Of all runs, on the monotonic clock. */
   readonly #deadlineAtMs: number;
+  readonly #turn: Turn | undefined;
+  readonly #begunAtMs = monotonicMs();
   readonly #atomic: Atomic;
   readonly #reads = new ReadSet();
   /** The last change of each key. */
@@ -99,8 +102,9 @@ export class Transaction {
   #state: State = { name: "running" };
 
   /** Use `kv.transaction`. */
-  constructor(store: Store, options: CommitOptions, deadlineAtMs = Infinity) {
+  constructor(store: Store, options: CommitOptions, deadlineAtMs = Infinity, turn?: Turn) {
     this.#deadlineAtMs = deadlineAtMs;
+    this.#turn = turn;
     this.#store = store;
     this.#options = unordered(options); // C23
     this.#atomic = store.atomic();
@@ -150,6 +154,12 @@ export class Transaction {
   /** What an error calls the range with this prefix. Undefined if the run has not scanned it. */
   static rangeAt(transaction: Transaction, prefix: string): string | undefined {
     return transaction.#ranges?.nameOf(prefix);
+  }
+
+  /** What the next run claims. */
+  static usedKeys(transaction: Transaction): UsedKeys {
+    const ranges = transaction.#ranges?.prefixes ?? [];
+    return { reads: [...transaction.#reads.byKey.keys()], ranges, writes: [...transaction.#written.keys()] };
   }
 
   /** For collections: the commit does not validate this read. */
@@ -382,8 +392,10 @@ export class Transaction {
     const atomic = hasFailed ? this.#store.atomic() : this.#atomic;
     for (const [key, entry] of this.#reads.byKey) atomic.check(key, await entry);
     if (!hasFailed && this.#state.name === "committing") this.#state = { ...this.#state, name: "sealed" };
-    if (this.#reads.byKey.size === 0 && !this.#ranges && this.#written.size === 0 && !this.#hasMessages)
-      return undefined;
+    const hasRead = this.#reads.byKey.size > 0 || this.#ranges !== undefined;
+    if (!hasRead && this.#written.size === 0 && !this.#hasMessages) return undefined;
+    // T17. A function that reads nothing runs only once, so a program may have side effects in it.
+    if (hasRead && this.#turn?.committing(monotonicMs() - this.#begunAtMs)) Atomic.giveWay(atomic);
     try {
       if (this.#ranges) Atomic.checkRanges(atomic, this.#ranges.checksBeside(this.#reads.byKey.size)); // R1
       return await (this.#hasMessages && !hasFailed ? this.#commitMessages() : atomic.commit(this.#limits));
@@ -476,46 +488,4 @@ function afterCommit<Result>(ended: PromiseSettledResult<Result>): PromiseSettle
 
 function hasEnded(): KvError {
   return new KvError("BAD_REQUEST", "the transaction has ended: await its work inside the function; nothing was sent");
-}
-
-/**
- * @param work May run several times.
- * @param tracker If it is a function of the application, which may also write without `tx`.
- */
-export async function runTransaction<Result>(
-  store: Store,
-  work: Work<Result>,
-  options: CommitOptions = NO_OPTIONS,
-  tracker?: WriteTracker,
-): Promise<Result> {
-  const { timeoutMs, signal } = options;
-  const deadlineAtMs = monotonicMs() + (timeoutMs ?? Infinity);
-  const tracked: Work<Result> = tracker ? (tx) => tracker.track(tx, work) : work;
-  let latest: Transaction;
-  const begin = (): Transaction => (latest = new Transaction(store, options, deadlineAtMs));
-  const rangeAt = (prefix: string): string | undefined => Transaction.rangeAt(latest, prefix);
-  const run = (): Promise<PromiseSettledResult<Result>> => {
-    const tx = begin();
-    return Transaction.run(tx, tracked).catch((error: unknown) => {
-      // A wrong assumption is no sign of contention, so it needs no backoff.
-      if (Transaction.wasMisled(tx, error)) return Transaction.run(begin(), tracked);
-      throw error;
-    });
-  };
-  let ended: PromiseSettledResult<Result>;
-  try {
-    ended = await retryConflicts(run, { runsMax: RUNS_MAX, backoff: CONCURRENT, deadlineAtMs, signal, rangeAt });
-  } catch (error) {
-    throw tracker ? narrowed(error, conflictingKey(error) === undefined ? "" : SELF_CONFLICT) : error;
-  }
-  // Thrown outside the loop: a CONDITION_FAILED from the function itself is no conflict.
-  if (ended.status === "rejected") throw ended.reason;
-  return ended.value;
-}
-
-/** "Nothing was changed" would also speak for the writes that the function has made without `tx`. */
-function narrowed(error: unknown, advice: string): unknown {
-  if (!(error instanceof KvError)) return error;
-  const text = error.message.replace("nothing was changed", "the transaction changed nothing") + advice;
-  return text === error.message ? error : new KvError(error.code, text, error.details);
 }

@@ -1,4 +1,4 @@
-// What an application's token opens (A2, A3). Keys on the wire are whole, and are only checked.
+// What an application's token opens (A2, A3, T17). Keys on the wire are whole, and only checked.
 //
 // A request is checked twice. Its operation is checked before parsing, against an allowlist. Its
 // keys are checked after parsing, so that exactly what runs is what was checked, in whichever form

@@ -16,11 +16,11 @@ export function useAuthStore(): void {
 export function beforeCommits(step: (commit: number) => unknown, client = kv): Disposable {
   const transaction = client.transaction.bind(client);
   let commits = 0;
-  return vi.spyOn(client, "transaction").mockImplementation((work) =>
+  return vi.spyOn(client, "transaction").mockImplementation((work, options) =>
     transaction(async (tx: Transaction) => {
       const result = await work(tx);
       await step(++commits);
       return result;
-    }),
+    }, options),
   );
 }

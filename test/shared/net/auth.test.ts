@@ -165,6 +165,7 @@ describe("with a valid token", () => {
       "publish",
       "reserve",
       "waitlock",
+      "waitturn",
       "put",
       "delete",
       "expire",

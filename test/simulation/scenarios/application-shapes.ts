@@ -295,6 +295,20 @@ function booking(random: Random): Scenario {
   return { ...(chance(random, 0.25) ? embedded(random, cluster) : cluster), slots: 16 };
 }
 
+/** Transactions compete for one counter. Half of the runs have no fault, and must be fair (T17). */
+function contending(random: Random): Scenario {
+  const applications = {
+    does: "busyCounter",
+    clients: between(random, 1, 4),
+    rounds: 1,
+    pauseMsMax: 10,
+    timeoutMs: 2_000,
+  } as const;
+  const scenario = { ...booking(random), applications };
+  if (chance(random, 0.5)) return scenario;
+  return { ...scenario, faults: [], faultEveryMs: 0, changes: 0, servedMin: SERVED_MIN };
+}
+
 export const APPLICATION_SHAPES = {
   locking,
   transferring,
@@ -310,4 +324,5 @@ export const APPLICATION_SHAPES = {
   erasing,
   collections,
   booking,
+  contending,
 } as const;

@@ -33,6 +33,7 @@ import { SNAPSHOT_SCRIPTS } from "./snapshots.ts";
 import { STALE_COPY_SCRIPTS } from "./stale-copies.ts";
 import { STORAGE_NODE_SCRIPTS } from "./storage-nodes.ts";
 import { TRANSACTION_SCRIPTS } from "./transactions.ts";
+import { TURN_SCRIPTS } from "./turns.ts";
 import { VOTE_SCRIPTS } from "./votes.ts";
 import { WATCH_SCRIPTS } from "./watches.ts";
 
@@ -62,6 +63,7 @@ export const SCRIPTS: Scripts = {
   ...PURGE_SCRIPTS,
   ...TRANSACTION_SCRIPTS,
   ...RANGE_SCRIPTS,
+  ...TURN_SCRIPTS,
   ...RECOVERY_SCRIPTS,
   ...CLOSED_JOURNAL_SCRIPTS,
   ...WATCH_SCRIPTS,

@@ -103,7 +103,8 @@ function asShop(readOnly: boolean, request: Message): Script {
 export const TURN_SCRIPTS: Scripts = {
   T17: slowAgainstFast(update()),
   "T17-range": slowAgainstFast(async (tx) => {
-    const { value: last = "rows~1000000" } = await tx.scan({ prefix: "rows~", reverse: true, limit: 1 }).next();
+    let last = "rows~1000000";
+    for await (const key of tx.scan({ prefix: "rows~", reverse: true, limit: 1 })) last = key;
     tx.put(`rows~${Number(last.slice("rows~".length)) + 1}`, "1");
   }),
   "T17-messages": slowAgainstFast((tx, kv) => (tx.add(kv.stream("log"), {}), update()(tx, kv))),

@@ -2,6 +2,7 @@
 // the cluster has faults.
 import { type Application, type ApplicationContext, sleep } from "./application.ts";
 import { Bookings } from "./bookings.ts";
+import { BusyCounter } from "./busy-counter.ts";
 import { CollectionUsers } from "./collections/collections.ts";
 import { CutPipelines } from "./pipelines/cut-pipelines.ts";
 import { ErasedStream } from "./erased-stream.ts";
@@ -39,6 +40,7 @@ const APPLICATIONS = {
   refills: RefilledStream,
   erases: ErasedStream,
   bookings: Bookings,
+  busyCounter: BusyCounter,
   collections: CollectionUsers,
 } as const;
 /** Numbers of their clients in the history start here. */

@@ -76,7 +76,7 @@ export class BusyCounter implements Application {
     this.#callers += callers;
     return async () => {
       if (this.#way === "record") await kv.collection("counters", { schema }).prepare().catch(ignore);
-      await Promise.all(Array.from({ length: callers }, () => this.#callOften(kv, pick(random, [0, 0, 5, 100]) ?? 0)));
+      await Promise.all(Array.from({ length: callers }, () => this.#callOften(kv, pick(random, [0, 0, 5, 100]))));
     };
   }
 

@@ -189,10 +189,16 @@ export const EVERYDAY_CALLS: Readonly<Record<string, CallerOf>> = {
       promisify((done: (error: unknown) => void) => store.set(`${client}`, SESSION, done)),
     );
   },
-};
-
-/** Not for callers without a pause, which can starve each other. */
-export const RANGE_CALLS: typeof EVERYDAY_CALLS = {
+  "transaction that takes the next number of a key": (kv) => ({
+    call: () =>
+      kv.transaction(async (tx) => {
+        const next = Number((await tx.get("count"))?.text() ?? 0) + 1;
+        tx.put("count", `${next}`);
+        return next;
+      }),
+    applied: () => counted(kv),
+    isDistinct: true,
+  }),
   "transaction that takes the next number of a range": (kv) => ({
     call: () =>
       kv.transaction(async (tx) => {

@@ -4,7 +4,7 @@ import { KvError } from "../../../errors.ts";
 import { type Fields, fieldsIn } from "../../../json.ts";
 import type { KvClient } from "../../client.ts";
 import { rootOf } from "../../collections/model/format.ts";
-import { RUNS_MAX } from "../../transactions/transaction.ts";
+import { RUNS_MAX } from "../../transactions/run-transaction.ts";
 import { CONCURRENT, retryConflicts } from "../../requests/retries/retry-conflicts.ts";
 import type { Model } from "./schema.ts";
 

@@ -7,7 +7,7 @@ import type { CommitOptions, ScanOptions } from "../../values/options.ts";
 import { CONCURRENT, retryConflicts } from "../../requests/retries/retry-conflicts.ts";
 import { isRetryable, retryTransient } from "../../requests/retries/retry-transient.ts";
 import type { ScanPage } from "../../requests/results.ts";
-import { RUNS_MAX } from "../../transactions/transaction.ts";
+import { RUNS_MAX } from "../../transactions/run-transaction.ts";
 import { untracked } from "../../warnings/forgotten-tx.ts";
 import { limitsOf } from "../model/arguments.ts";
 import type { Client } from "./client.ts";

@@ -37,6 +37,8 @@ export interface ConflictOptions {
   readonly signal?: AbortSignal | undefined;
   /** Called before each pause, with the key whose check has failed. */
   readonly onConflict?: (key: string, run: number) => Promise<void>;
+  /** Called after each pause, and after a commit that has given way. */
+  readonly beforeRetry?: (() => Promise<void>) | undefined;
   /** For the error: the name of the range that the last run has read with this prefix, if any. */
   readonly rangeAt?: (prefix: string) => string | undefined;
 }
@@ -46,7 +48,7 @@ export interface ConflictOptions {
  * a change: that is validated after the checks, so another run would fail in the same way.
  */
 export function conflictingKey(error: unknown): string | undefined {
-  if (!(error instanceof KvError) || error.code !== "CONDITION_FAILED") return undefined;
+  if (!(error instanceof KvError) || error.code !== "CONDITION_FAILED" || hasGivenWay(error)) return undefined;
   return error.details["condition"] === undefined ? String(error.details["key"]) : undefined;
 }
 
@@ -56,32 +58,44 @@ export function conflictingKey(error: unknown): string | undefined {
  */
 export async function retryConflicts<Result>(
   transaction: (run: number) => Promise<Result>,
-  { runsMax, backoff, deadlineAtMs = Infinity, signal, onConflict, rangeAt }: ConflictOptions,
+  options: ConflictOptions,
 ): Promise<Result> {
-  for (let run = 1; ; run++) {
+  for (let run = 1; ;) {
     const startedAtMs = monotonicMs();
-    let spareMs: number;
     try {
       return await transaction(run);
     } catch (error) {
-      const key = conflictingKey(error);
-      if (key === undefined) throw error;
-      // Twice the last run, because the outcome of a commit that is cut short would be unknown.
-      spareMs = deadlineAtMs - monotonicMs() - 2 * (monotonicMs() - startedAtMs);
-      if (run === runsMax || spareMs <= 0) {
-        const attempts = run === runsMax ? `all ${run} attempts` : `every attempt that timeoutMs allows (${run})`;
-        const range = rangeAt?.(key);
-        const advice = range === undefined ? "" : ": read a narrower range, or keep a counter";
-        const text = `conflict on ${range ?? `"${key}"`} in ${attempts}; nothing was changed${advice}`;
-        throw new KvError("CONDITION_FAILED", text, (error as KvError).details);
-      }
-      await onConflict?.(key, run);
+      // T17: a commit that has given way was not validated, so it uses no run.
+      if (!hasGivenWay(error)) await backOff(error, run++, startedAtMs, options);
     }
-    const endedAtMs = monotonicMs();
-    const delayMs = Math.random() * Math.min(backoff(run, endedAtMs - startedAtMs), spareMs);
-    if ((await pause({ deadlineAtMs: endedAtMs + PAUSE_MS_MAX, signal }, delayMs)) === "aborted")
+    if (options.beforeRetry) await options.beforeRetry();
+    if (options.signal?.aborted)
       throw new KvError("CANCELLED", "the transaction was aborted by the caller; nothing was changed", {
         aborted: true,
       });
   }
+}
+
+/** @throws the error, unless it is a conflict that another run may follow */
+async function backOff(error: unknown, run: number, startedAtMs: number, options: ConflictOptions): Promise<void> {
+  const { runsMax, backoff, deadlineAtMs = Infinity, signal, onConflict, rangeAt } = options;
+  const key = conflictingKey(error);
+  if (key === undefined) throw error;
+  // Twice the last run, because the outcome of a commit that is cut short would be unknown.
+  const spareMs = deadlineAtMs - monotonicMs() - 2 * (monotonicMs() - startedAtMs);
+  if (run === runsMax || spareMs <= 0) {
+    const attempts = run === runsMax ? `all ${run} attempts` : `every attempt that timeoutMs allows (${run})`;
+    const range = rangeAt?.(key);
+    const advice = range === undefined ? "" : ": read a narrower range, or keep a counter";
+    const text = `conflict on ${range ?? `"${key}"`} in ${attempts}; nothing was changed${advice}`;
+    throw new KvError("CONDITION_FAILED", text, (error as KvError).details);
+  }
+  await onConflict?.(key, run);
+  const endedAtMs = monotonicMs();
+  const delayMs = Math.random() * Math.min(backoff(run, endedAtMs - startedAtMs), spareMs);
+  await pause({ deadlineAtMs: endedAtMs + PAUSE_MS_MAX, signal }, delayMs);
+}
+
+function hasGivenWay(error: unknown): boolean {
+  return error instanceof KvError && error.details["gaveWay"] === true;
 }

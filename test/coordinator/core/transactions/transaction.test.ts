@@ -17,7 +17,7 @@ import { oneSlot, SLOT } from "../sequencer/one-slot.ts";
 const NODE = "A" as NodeId;
 
 /** Starts a transaction on one replica, which answers a read when the test says so. */
-function begin(request: AtomicRequest) {
+function begin(request: Pick<AtomicRequest, "checks" | "changes">) {
   const timers = new Timers(0);
   const reads = new Map<string, OpListener>();
   const send = (_node: NodeId, op: DataOp, listener: OpListener): void => void reads.set((op as ReadOp).key, listener);

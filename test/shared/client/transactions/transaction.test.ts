@@ -5,7 +5,8 @@ import { CONCURRENT } from "../../../../shared/client/requests/retries/retry-con
 import type { AtomicRequest } from "../../../../shared/protocol/atomic.ts";
 import type { Committed } from "../../../../shared/client/requests/results.ts";
 import { Entry } from "../../../../shared/client/values/entry.ts";
-import { runTransaction, type Transaction } from "../../../../shared/client/transactions/transaction.ts";
+import { runTransaction } from "../../../../shared/client/transactions/run-transaction.ts";
+import type { Transaction } from "../../../../shared/client/transactions/transaction.ts";
 import { KvError } from "../../../../shared/errors.ts";
 import { followFakeTime } from "../../../support/fake-time.ts";
 import { seededRandom } from "../../../support/random.ts";
