@@ -8,8 +8,8 @@ interface Ticketed {
 export class TicketQueues<Claim extends Ticketed> {
   readonly #queues = new Map<string, Claim[]>();
 
-  has(key: string): boolean {
-    return this.#queues.has(key);
+  of(key: string): readonly Claim[] {
+    return this.#queues.get(key) ?? [];
   }
 
   add(keys: readonly string[], claim: Claim): void {

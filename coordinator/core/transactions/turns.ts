@@ -9,6 +9,7 @@
 import { KvError } from "../../../shared/errors.ts";
 import { APP_CLAIMS_BYTES_MAX, CLAIMS_BYTES_MAX, TURN_MS, TURN_POLL_MS } from "../../../shared/limits.ts";
 import { partitionKeyOf } from "../../../shared/model/hash.ts";
+import { compareKeys } from "../../../shared/model/record.ts";
 import type { RequestOf } from "../../../shared/protocol/operations.ts";
 import type { Timer, Timers } from "../../../shared/timers.ts";
 import type { Replies } from "../replies.ts";
@@ -19,10 +20,13 @@ import { TicketQueues } from "./ticket-queues.ts";
 const CLAIM_BYTES = 600;
 const KEY_BYTES = 200;
 
-/** A partition, such as `orders:ann~`, stands for every range in it. */
+/** Among claims, a partition such as `orders:ann~` stands for every range in it. */
 interface Keys {
   readonly reads: readonly string[];
   readonly writes: readonly string[];
+  /** By partition, the bounds of its scans. Only a write between them is a rival's. */
+  readonly starts: ReadonlyMap<string | undefined, string>;
+  readonly ends: ReadonlyMap<string | undefined, string>;
   readonly bytes: number;
 }
 
@@ -44,7 +48,7 @@ interface Claim {
   timer?: Timer;
 }
 
-const NO_KEYS: Keys = { reads: [], writes: [], bytes: 0 };
+const NO_KEYS: Keys = { reads: [], writes: [], starts: new Map(), ends: new Map(), bytes: 0 };
 
 export class Turns {
   readonly #timers: Timers;
@@ -65,7 +69,7 @@ export class Turns {
   admit({ givesWay, firstEpoch, changes = [] }: RequestOf<"atomic">): void {
     // T10: a retry may have committed, and only its validation can tell.
     if (this.#bytes === 0 || givesWay !== true || firstEpoch !== undefined) return;
-    const key = changes.find((change) => withPartition(change.key).some((name) => this.#readers.has(name)))?.key;
+    const key = changes.find((change) => this.#isClaimed(change.key))?.key;
     if (key === undefined) return;
     const text = `an older transaction waits for "${key}"; nothing was changed`;
     throw new KvError("CONDITION_FAILED", text, { key, gaveWay: true });
@@ -94,6 +98,15 @@ export class Turns {
   disconnected(client: ClientNumber): void {
     for (const claim of this.#byClient.get(client)?.values() ?? []) this.#end(claim);
     this.#byClient.delete(client);
+  }
+
+  #isClaimed(key: string): boolean {
+    const partition = partitionOf(key);
+    const isScanned = ({ keys }: Claim): boolean => {
+      const [start = "", end] = [keys.starts.get(partition), keys.ends.get(partition)];
+      return compareKeys(start, key) <= 0 && (end === undefined || compareKeys(key, end) < 0);
+    };
+    return this.#readers.of(key).length > 0 || (partition !== undefined && this.#readers.of(partition).some(isScanned));
   }
 
   #checkCapacity(app: string | undefined, addedBytes: number): void {
@@ -162,15 +175,23 @@ export class Turns {
   }
 }
 
-function keysOf({ prefix = "", reads = [], writes = [] }: RequestOf<"waitturn">): Keys {
+function keysOf({ prefix = "", reads = [], writes = [], starts = [], ends = [] }: RequestOf<"waitturn">): Keys {
+  const byPartition = (names: readonly string[]): Keys["starts"] =>
+    new Map(names.map((name) => [partitionOf(prefix + name), prefix + name]));
   const read = [...new Set(reads.map((name) => prefix + name))];
   const written = [...new Set(writes.flatMap((name) => withPartition(prefix + name)))];
-  const bytes = [...read, ...written].reduce((sum, key) => sum + KEY_BYTES + key.length, CLAIM_BYTES);
-  return { reads: read, writes: written, bytes };
+  const names = [...read, ...written, ...[...starts, ...ends].map((name) => prefix + name)];
+  const bytes = names.reduce((sum, key) => sum + KEY_BYTES + key.length, CLAIM_BYTES);
+  return { reads: read, writes: written, starts: byPartition(starts), ends: byPartition(ends), bytes };
 }
 
 /** A write defeats the readers of its key, and those of a range that has it. */
 function withPartition(key: string): string[] {
-  const partition = partitionKeyOf(key);
-  return partition === undefined ? [key] : [key, `${partition}~`];
+  const partition = partitionOf(key);
+  return partition === undefined ? [key] : [key, partition];
+}
+
+function partitionOf(key: string): string | undefined {
+  const partitionKey = partitionKeyOf(key);
+  return partitionKey === undefined ? undefined : `${partitionKey}~`;
 }

@@ -158,7 +158,7 @@ export class Transaction {
 
   /** What the next run claims. */
   static usedKeys(transaction: Transaction): UsedKeys {
-    const ranges = transaction.#ranges?.prefixes ?? [];
+    const ranges = transaction.#ranges?.asked ?? [];
     return { reads: [...transaction.#reads.byKey.keys()], ranges, writes: [...transaction.#written.keys()] };
   }
 

@@ -6,7 +6,9 @@
 import { KvError } from "../../errors.ts";
 import { TURN_MS, TURN_POLL_MS } from "../../limits.ts";
 import { partitionKeyOf } from "../../model/hash.ts";
+import { compareKeys, endOfPrefix } from "../../model/record.ts";
 import { monotonicMs } from "../../process/clock.ts";
+import type { KeyRange } from "../../protocol/range-check.ts";
 import type { Session } from "../connection/session.ts";
 import type { ClientInternals } from "../requests/client-internals.ts";
 import { type Backoff, CONCURRENT } from "../requests/retries/retry-conflicts.ts";
@@ -21,8 +23,7 @@ export const TAKES_NO_TURNS = Symbol.for("holdfast.takesNoTurns");
 /** What a run has depended on and changed, without the client's prefix. */
 export interface UsedKeys {
   readonly reads: readonly string[];
-  /** The prefixes of its scans. */
-  readonly ranges: readonly string[];
+  readonly ranges: readonly KeyRange[];
   readonly writes: readonly string[];
 }
 
@@ -73,7 +74,7 @@ export class Turn {
   async take(used: UsedKeys): Promise<void> {
     this.#hasLost = true;
     const { finder, timeoutMs } = this.#internals;
-    const request = { op: "waitturn", turn: this.#number, ...this.#claimOf(used) } as const;
+    const request = { op: "waitturn", turn: this.#number, prefix: this.#appPrefix, ...this.#claimOf(used) } as const;
     try {
       while (this.#patienceMs > 0 && finder.session) {
         this.#session = finder.session;
@@ -107,10 +108,29 @@ export class Turn {
     return this.#internals.finder.grant?.prefix ?? "";
   }
 
-  #claimOf({ reads, ranges, writes }: UsedKeys): Record<"reads" | "writes", string[]> & { prefix: string } {
-    const [own, prefix] = [this.#internals.prefix, this.#appPrefix];
-    const nameOf = (key: string): string => (own + key).slice(prefix.length);
-    const partitionOf = (range: string): string => `${partitionKeyOf(own + range)}~`.slice(prefix.length);
-    return { prefix, reads: [...reads.map(nameOf), ...ranges.map(partitionOf)], writes: writes.map(nameOf) };
+  #claimOf({ reads, ranges, writes }: UsedKeys): Record<"reads" | "writes" | "starts" | "ends", string[]> {
+    const own = this.#internals.prefix;
+    const hulls = hullsOf(ranges.map((range) => ({ ...range, key: own + range.key })));
+    const namesOf = (keys: readonly string[]): string[] => keys.map((key) => key.slice(this.#appPrefix.length));
+    return {
+      reads: namesOf([...reads.map((key) => own + key), ...hulls.keys()]),
+      writes: namesOf(writes.map((key) => own + key)),
+      starts: namesOf([...hulls.values()].map(({ start }) => start)),
+      ends: namesOf([...hulls.values()].map(({ end }) => end)),
+    };
   }
+}
+
+/** By partition, the smallest range that has all those in it. */
+function hullsOf(ranges: readonly KeyRange[]): Map<string, Record<"start" | "end", string>> {
+  const hulls = new Map<string, Record<"start" | "end", string>>();
+  for (const { key, from, to } of ranges) {
+    const partition = `${partitionKeyOf(key)}~`;
+    const [start, end] = [key + from, to === undefined ? (endOfPrefix(key) as string) : key + to];
+    const hull = hulls.get(partition) ?? { start, end };
+    if (compareKeys(start, hull.start) < 0) hull.start = start;
+    if (compareKeys(end, hull.end) > 0) hull.end = end;
+    hulls.set(partition, hull);
+  }
+  return hulls;
 }

@@ -107,6 +107,25 @@ export const TURN_SCRIPTS: Scripts = {
     for await (const key of tx.scan({ prefix: "rows~", reverse: true, limit: 1 })) last = key;
     tx.put(`rows~${Number(last.slice("rows~".length)) + 1}`, "1");
   }),
+
+  // A loser has scanned one range, and takes its time. Others update keys before and after that.
+  "T17-bounds": {
+    run: (cluster) =>
+      withClient(cluster, async (kv) => {
+        await using other = libraryClient(cluster.world, new Process("writer", cluster.world.timers), 10_000);
+        const keys = ["rows~a", "rows~z"];
+        let runs: number[] | undefined;
+        await kv.transaction(async (tx) => {
+          const { done } = await tx.scan({ prefix: "rows~m" }).next();
+          if (done) await other.put("rows~m", "first");
+          else runs ??= await Promise.all(keys.map(async (key) => (await observe(other, update(key))).runs));
+        });
+        return runs;
+      }),
+    withRule: [1, 1],
+    withoutRule: [2, 2],
+  },
+
   "T17-messages": slowAgainstFast((tx, kv) => (tx.add(kv.stream("log"), {}), update()(tx, kv))),
 
   // Three claims are made in turn. The first one ends.
