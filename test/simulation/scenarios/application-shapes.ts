@@ -306,7 +306,7 @@ function contending(random: Random): Scenario {
   } as const;
   const scenario = { ...booking(random), applications };
   if (chance(random, 0.5)) return scenario;
-  return { ...scenario, faults: [], faultEveryMs: 0, changes: 0, servedMin: SERVED_MIN };
+  return { ...scenario, faults: [], faultEveryMs: 0, zones: false, changes: 0, servedMin: SERVED_MIN };
 }
 
 export const APPLICATION_SHAPES = {
