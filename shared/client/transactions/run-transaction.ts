@@ -3,17 +3,17 @@ import { KvError } from "../../errors.ts";
 import { TURN_MS } from "../../limits.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { CONCURRENT, conflictingKey, retryConflicts } from "../requests/retries/retry-conflicts.ts";
-import { type CommitOptions, NO_OPTIONS } from "../values/options.ts";
+import { NO_OPTIONS } from "../values/options.ts";
 import type { WriteTracker } from "../warnings/forgotten-tx.ts";
 import { type Store, Transaction, type Work } from "./transaction.ts";
-import { TAKES_NO_TURNS, Turn } from "./turn.ts";
+import { TAKES_NO_TURNS, Turn, type TurnOptions } from "./turn.ts";
 
 export const RUNS_MAX = 20;
 const SELF_CONFLICT =
   ". If its function writes there without tx, that is the cause, and the write was applied in each attempt";
 const TOO_SLOW = `. Its function takes over ${TURN_MS} ms, so other transactions do not wait for it: move slow work out of it`;
 
-export interface TransactionOptions extends CommitOptions {
+export interface TransactionOptions extends TurnOptions {
   readonly [TAKES_NO_TURNS]?: true;
 }
 

@@ -20,6 +20,21 @@ const LOSSES_IN_TURN_MAX = 2;
 /** Registered, because an adapter and its client may come from two copies of the library. */
 export const TAKES_NO_TURNS = Symbol.for("holdfast.takesNoTurns");
 
+/** The option that has its `Haste`. */
+export const HASTE = Symbol("haste");
+
+/** Shared by transactions that run one after the other, so that each delays those behind it. */
+export interface Haste {
+  /** How many of those behind it have waited for half of their `timeoutMs`. */
+  overdue: number;
+  /** Ends the wait of the one that runs. */
+  interrupt?: () => void;
+}
+
+export interface TurnOptions extends CommitOptions {
+  readonly [HASTE]?: Haste;
+}
+
 /** What a run has depended on and changed, without the client's prefix. */
 export interface UsedKeys {
   readonly reads: readonly string[];
@@ -34,6 +49,7 @@ export class Turn {
   readonly #signal: AbortSignal | undefined;
   /** Half of its `timeoutMs`. The other half is for runs that wait for no other. */
   readonly #patientUntilMs: number;
+  readonly #haste: Haste | undefined;
   readonly #number = ++lastNumber;
   /** Where it may have a claim. */
   #session: Session | null = null;
@@ -44,7 +60,8 @@ export class Turn {
   /** How long the last run has taken up to its commit. */
   #functionMs = 0;
 
-  constructor(internals: ClientInternals, { timeoutMs = Infinity, signal }: CommitOptions) {
+  constructor(internals: ClientInternals, { timeoutMs = Infinity, signal, [HASTE]: haste }: TurnOptions) {
+    this.#haste = haste;
     this.#internals = internals;
     this.#signal = signal;
     this.#patientUntilMs = monotonicMs() + timeoutMs / 2;
@@ -73,6 +90,7 @@ export class Turn {
   /** Resolves when the next run may begin, be it without a turn. */
   async take(used: UsedKeys): Promise<void> {
     this.#hasLost = true;
+    if (this.#haste) this.#haste.interrupt = () => this.leave(); // the leader then answers the claim
     const { finder, timeoutMs } = this.#internals;
     const request = { op: "waitturn", turn: this.#number, prefix: this.#appPrefix, ...this.#claimOf(used) } as const;
     try {
@@ -99,7 +117,7 @@ export class Turn {
 
   /** How long it may still wait. A closing client would give up on it. */
   get #patienceMs(): number {
-    if (this.isTooSlow || !this.#internals.gate.isOpen) return 0;
+    if (this.isTooSlow || !this.#internals.gate.isOpen || (this.#haste?.overdue ?? 0) > 0) return 0;
     return this.#patientUntilMs - this.#functionMs - monotonicMs();
   }
 

@@ -1,10 +1,12 @@
 // Scripted scenarios for the turns of transactions (T17).
 import type { KvClient, KvError, Transaction } from "../../../shared/client/client.ts";
+import { createCollection } from "../../../shared/client/collections/collection.ts";
 import type { CommitOptions } from "../../../shared/client/values/options.ts";
 import { TURN_MS } from "../../../shared/limits.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { constantId } from "../mutants/thresholds.ts";
 import { sleep } from "../workloads/application.ts";
+import { schemaOf } from "../workloads/collections/releases.ts";
 import { libraryClient } from "../workloads/library-client.ts";
 import { appHello } from "../workloads/tokens.ts";
 import { Process } from "../world/process.ts";
@@ -338,6 +340,22 @@ export const TURN_SCRIPTS: Scripts = {
       }),
     withRule: "ok",
     withoutRule: "CONDITION_FAILED",
+  },
+
+  // A frozen process has the turn for a record. The client's first write waits, and holds up its second.
+  "T17-haste": {
+    run: (cluster) =>
+      withClient(cluster, async (kv) => {
+        const issues = createCollection(kv, "issues", { schema: schemaOf("old") });
+        await issues.prepare();
+        await issues.insert({ id: "a" });
+        connection(cluster)(claim(1, "issues::record:a"));
+        await sleep(50);
+        const writes = [{}, { timeoutMs: PROMPT_MS }].map((limits) => issues.update("a", { owner: "ann" }, limits));
+        return (await Promise.allSettled(writes)).map(({ status }) => status);
+      }),
+    withRule: ["fulfilled", "fulfilled"],
+    withoutRule: ["fulfilled", "rejected"],
   },
 
   "T17-prefix": asShop(false, claim(1)),

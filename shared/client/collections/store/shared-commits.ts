@@ -6,7 +6,9 @@
 import { AsyncResource } from "node:async_hooks";
 import { allSettled } from "../../../all-settled.ts";
 import { KvError } from "../../../errors.ts";
+import { clearTimeout, setTimeout } from "../../../process/timers.ts";
 import type { ClientInternals } from "../../requests/client-internals.ts";
+import type { Haste } from "../../transactions/turn.ts";
 import type { RecordWriteOptions } from "../model/types.ts";
 import type { TransactionView, Work } from "./views.ts";
 
@@ -32,6 +34,8 @@ function mayShare({ timeoutMs, signal, ttlMs, expiresAt, isBatch }: WriteOptions
 }
 
 export class QueuedWrite<Result> {
+  /** That of the record's queue (T17). */
+  readonly haste: Haste;
   readonly #lastWrites: Map<string, QueuedWrite<unknown>>;
   readonly #name: string;
   readonly #prefix: string;
@@ -40,6 +44,8 @@ export class QueuedWrite<Result> {
   /** The next write of the queue, if the two may share a commit. */
   #follower: QueuedWrite<unknown> | undefined;
   #outcome: Outcome | undefined;
+  #hasteTimer: NodeJS.Timeout | undefined;
+  #isOverdue = false;
 
   /** The caller must enter the queue at once, and pass its result to `settle`. */
   constructor({ finder, prefix }: ClientInternals, key: string, options: WriteOptions, work: Work<Result>) {
@@ -50,11 +56,21 @@ export class QueuedWrite<Result> {
     this.#work = work;
     const last = this.#lastWrites.get(this.#name);
     LAST_WRITES.set(finder, this.#lastWrites.set(this.#name, this));
+    this.haste = last?.haste ?? { overdue: 0 };
+    if (last && options.timeoutMs !== undefined)
+      this.#hasteTimer = setTimeout(() => this.#hurry(), options.timeoutMs / 2);
     if (!last || !last.#mayShare || !this.#mayShare || last.#prefix !== prefix) return;
     last.#follower = this;
     // The function of an update may read its own request from an AsyncLocalStorage.
     const context = new AsyncResource("HoldfastWrite");
     this.#work = (view) => context.runInAsyncScope(work, undefined, view);
+  }
+
+  /** The writes before it must not use up its time while they wait for other clients. */
+  #hurry(): void {
+    this.#isOverdue = true;
+    this.haste.overdue++;
+    this.haste.interrupt?.();
   }
 
   /** Call it at the write's turn. */
@@ -95,6 +111,8 @@ export class QueuedWrite<Result> {
       if (this.#outcome) return this.#result(this.#outcome);
       throw error;
     } finally {
+      clearTimeout(this.#hasteTimer);
+      if (this.#isOverdue) this.haste.overdue--;
       this.#follower = undefined;
       if (this.#lastWrites.get(this.#name) === this) this.#lastWrites.delete(this.#name);
     }

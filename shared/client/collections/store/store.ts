@@ -8,8 +8,8 @@ import { quotedKey } from "../../../text.ts";
 import { CLIENT_INTERNALS, type ClientInternals } from "../../requests/client-internals.ts";
 import { runTransaction } from "../../transactions/run-transaction.ts";
 import { continuing, type Transaction } from "../../transactions/transaction.ts";
+import { HASTE, type TurnOptions } from "../../transactions/turn.ts";
 import { noticeChange, noticeRead, untracked } from "../../warnings/forgotten-tx.ts";
-import { limitsOf } from "../model/arguments.ts";
 import type { Client } from "./client.ts";
 import { withDamageAdvice } from "./damage-advice.ts";
 import type { Declaration } from "../model/declaration.ts";
@@ -92,21 +92,21 @@ export class Store {
     const patience = { deadlineAtMs, signal, outageMs: timeoutMs ?? this.internals.timeoutMs };
     const { finder, gate, prefix, explicitTimeoutMs } = this.internals;
     const ofCollection = { name: prefix + this.root, runningMax: CONCURRENT_WRITES_MAX };
-    const transact = <Ended>(run: Work<Ended>): Promise<Ended> =>
-      inQueue(finder, ofCollection, patience, () => this.#transact(run, options));
     return gate.hold(timeoutMs ?? explicitTimeoutMs, () => {
       const write = new QueuedWrite(this.internals, key, options, work);
+      const transact = <Ended>(run: Work<Ended>): Promise<Ended> =>
+        inQueue(finder, ofCollection, patience, () => this.#transact(run, { timeoutMs, signal, [HASTE]: write.haste }));
       // The writes of one record take turns, because all but one would conflict.
       return write.settle(inQueue(finder, { name: prefix + key, runningMax: 1 }, patience, () => write.run(transact)));
     });
   }
 
   /** All runs use one copy of the definition, so the second corrects what the first has assumed. */
-  #transact<Result>(work: Work<Result>, options: RecordOptions): Promise<Result> {
+  #transact<Result>(work: Work<Result>, options: TurnOptions): Promise<Result> {
     const client = continuing(this.client, this.internals.gate);
     const copy = this.takeCopy();
     let runs = 0;
-    return runTransaction(client, (tx) => work(new TransactionView(tx, copy, runs++ === 0)), limitsOf(options));
+    return runTransaction(client, (tx) => work(new TransactionView(tx, copy, runs++ === 0)), options);
   }
 
   #join<Result>(tx: Transaction, work: Work<Result>): Promise<Result> {
