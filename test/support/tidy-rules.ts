@@ -95,6 +95,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "streams",
     "transactions",
     "collections",
+    "live-query",
     ".",
     "embedded",
     "pubsub",

@@ -46,6 +46,7 @@ export interface Subscription {
   request(): Omit<RequestOf<"watch">, "id" | "op"> & Pick<RequestOf<"addwatch">, "siblings">;
   received(answer: WatchAnswer): void;
   reached(cursor: ReachedCursor): void;
+  behind(): void;
   failed(error: KvError): void;
 }
 
@@ -198,7 +199,7 @@ export class SharedLink implements WatchLink {
       subscription.received(answer);
     }
     if (cursor === undefined) return;
-    for (const subscription of this.#named(behind)) this.#live.delete(subscription);
+    for (const subscription of this.#named(behind)) if (this.#live.delete(subscription)) subscription.behind();
     for (const subscription of this.#named(live)) {
       this.#live.add(subscription);
       this.#touched.add(subscription);

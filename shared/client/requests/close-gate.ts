@@ -20,6 +20,11 @@ export class CloseGate {
     this.#takeover = takeover;
   }
 
+  /** @throws KvError if the client is closed. Operations have their own check, in the runner. */
+  checkIsOpen(): void {
+    if (this.refuses) throw new KvError("SHUTTING_DOWN", "the client is closed; nothing was sent");
+  }
+
   /** Whether a request that starts now is refused. */
   get refuses(): boolean {
     return this.#state !== "open" && (this.#state === "shut" || !this.#isContinuing);

@@ -1,5 +1,5 @@
-// Builds the `StreamStore` of a root client. Its requests belong to calls that have begun, so they
-// continue while the client closes.
+// Builds what streams use of a client. The requests of the root client's `StreamStore` belong to calls
+// that have begun, so they continue while the client closes.
 import type { ClientInternals } from "../requests/client-internals.ts";
 import { CallDeadline } from "../connection/takeover-signs.ts";
 import type { OperationRunner } from "../requests/operation.ts";
@@ -7,6 +7,22 @@ import { Pacer } from "../requests/queues/pacer.ts";
 import { present } from "../requests/results.ts";
 import { ChangeFeed } from "../watches/change-feed.ts";
 import { CONCURRENT_STREAMS_MAX, type StreamClient, type StreamStore } from "./store.ts";
+import type { StreamHost } from "./stream.ts";
+import type { Streams } from "./streams.ts";
+
+export function streamHostOf(streams: Streams, internals: ClientInternals): StreamHost {
+  const { finder, gate, watches, prefix } = internals;
+  return {
+    streams,
+    connection: finder,
+    prefix: prefix.slice(streams.prefix.length),
+    checkIsOpen: () => gate.checkIsOpen(),
+    own: (reader) => {
+      watches.add(reader);
+      return () => watches.delete(reader);
+    },
+  };
+}
 
 export function streamStoreOf(client: StreamClient, runner: OperationRunner, internals: ClientInternals): StreamStore {
   const { finder, gate, timeoutMs, explicitTimeoutMs, prefix: clientPrefix } = internals;

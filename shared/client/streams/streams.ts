@@ -13,8 +13,11 @@ export class Streams {
   readonly #store: StreamStore;
   readonly #sources = new Map<string, Shared>();
 
-  /** @param prefix The hidden prefix of the root client. */
+  /** The hidden prefix of the root client. */
+  readonly prefix: string;
+
   constructor(store: StreamStore, prefix: string) {
+    this.prefix = prefix;
     this.#store = store;
     this.writers = new StreamWriters(store, prefix);
   }

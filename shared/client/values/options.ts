@@ -525,6 +525,7 @@ const NAMES = {
   deletePrefix: { timeoutMs: true, signal: true } satisfies Names<CommitOptions>,
   "stream.delete": { timeoutMs: true, signal: true } satisfies Names<CommitOptions>,
   watch: { prefix: true, since: true, signal: true } satisfies Names<WatchOptions>,
+  watchQuery: { signal: true },
   live: { prefix: true, parse: true, schema: true } satisfies Names<LiveOptions>,
   waitFor: { timeoutMs: true, signal: true } satisfies Names<CommitOptions>,
   scan: { ...SCAN_PAGE, limit: true } satisfies Names<ScanPageOptions & ScanOptions>,
@@ -539,7 +540,7 @@ const NAMES = {
  * Refuses unknown options: ignoring a misspelt `ifVersion` would overwrite data.
  * @throws KvError BAD_REQUEST
  */
-function checkNames(call: keyof typeof NAMES, options: unknown): void {
+export function checkNames(call: keyof typeof NAMES, options: unknown): void {
   if (typeof options !== "object" || options === null)
     throw bad(`the options of ${call} must be an object, not ${kindOf(options)}`);
   const problem = unknownOption(call, options, NAMES[call]);

@@ -27,6 +27,8 @@ export interface FeedListener {
    * changes, it is called every second.
    */
   reached(reached: ReachedCursor): void;
+  /** Changes were dropped (W9), so the cursors of other feeds do not hold for this one. */
+  behind?(): void;
   /** The connection has ended. The feed reconnects unless the listener closes it. */
   failed(error: KvError, isTransient: boolean): void;
 }
@@ -150,6 +152,10 @@ class FeedSubscription implements Subscription {
     this.since = reached.cursor;
     this.failures = 0;
     this.#listener.reached(reached);
+  }
+
+  behind(): void {
+    this.#listener.behind?.();
   }
 
   failed(error: KvError): void {

@@ -309,6 +309,25 @@ function contending(random: Random): Scenario {
   return { ...scenario, faults: [], faultEveryMs: 0, zones: false, changes: 0, servedMin: SERVED_MIN };
 }
 
+/** Live queries read what other clients write, under the faults of `booking` (W16, W17). */
+function viewing(random: Random): Scenario {
+  const applications = {
+    does: "liveQueries",
+    clients: between(random, 1, 3),
+    rounds: 1,
+    pauseMsMax: 10,
+    timeoutMs: pick(random, [1_000, 5_000]),
+  } as const;
+  const scenario = { ...booking(random), applications, faultEveryMs: pick(random, [0, 500, 1_500, 1_500]) };
+  return {
+    ...scenario,
+    // Filled disks stay full until the clients are done, and these need their writes to finish.
+    faults: scenario.faults.map((fault) => (fault === "fill disks" ? "disk full" : fault)),
+    quorumReaders: false,
+    pubsub: false,
+  };
+}
+
 export const APPLICATION_SHAPES = {
   locking,
   transferring,
@@ -325,4 +344,5 @@ export const APPLICATION_SHAPES = {
   collections,
   booking,
   contending,
+  viewing,
 } as const;

@@ -6,6 +6,7 @@ import { CLIENT_LIBRARY_SCRIPTS } from "./client-library.ts";
 import { CLOSED_JOURNAL_SCRIPTS } from "./closed-journals.ts";
 import { COLLECTION_SCRIPTS } from "./collections.ts";
 import { LIVE_LIST_SCRIPTS } from "./live-lists.ts";
+import { LIVE_QUERY_SCRIPTS } from "./live-queries.ts";
 import { STREAM_SCRIPTS } from "./streams.ts";
 import { COUNT_SCRIPTS } from "./counts.ts";
 import { DIRECT_READ_SCRIPTS } from "./direct-reads.ts";
@@ -74,4 +75,5 @@ export const SCRIPTS: Scripts = {
   ...APPLICATION_SCRIPTS,
   ...COLLECTION_SCRIPTS,
   ...LIVE_LIST_SCRIPTS,
+  ...LIVE_QUERY_SCRIPTS,
 };

@@ -8,6 +8,7 @@ import { CutPipelines } from "./pipelines/cut-pipelines.ts";
 import { ErasedStream } from "./erased-stream.ts";
 import { LateWriters } from "./late-writers.ts";
 import { libraryClient } from "./library-client.ts";
+import { LiveQueries } from "./live-queries/live-queries.ts";
 import { Locks } from "./locks.ts";
 import { Pipelines } from "./pipelines/pipelines.ts";
 import { Process } from "../world/process.ts";
@@ -41,6 +42,7 @@ const APPLICATIONS = {
   erases: ErasedStream,
   bookings: Bookings,
   busyCounter: BusyCounter,
+  liveQueries: LiveQueries,
   collections: CollectionUsers,
 } as const;
 /** Numbers of their clients in the history start here. */

@@ -154,6 +154,8 @@ export interface RecordOptions extends CommitOptions {
 
 /** For `insert`, `put`, `update` and `upsert` of a collection. */
 export interface RecordWriteOptions extends RecordOptions {
+  /** As for a read, but not that of `kv.watchQuery`. */
+  readonly tx?: (Transaction & { readonly isReadOnly?: never }) | undefined;
   /**
    * The record and its index entries expire after this many ms. `null` means never. `update(id, {},
    * { ttlMs })` changes only the expiry. Reads do not return the expiry, so also store it in a
@@ -369,7 +371,10 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
    * @example
    * const { found } = await users.delete("u1");
    */
-  delete(id: Output["id"], options?: RecordOptions): Promise<{ readonly found: boolean }>;
+  delete(
+    id: Output["id"],
+    options?: RecordOptions & Pick<RecordWriteOptions, "tx">,
+  ): Promise<{ readonly found: boolean }>;
 
   /**
    * Returns a page of the records that match `where`, in the order of a sorted index.

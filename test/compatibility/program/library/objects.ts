@@ -213,6 +213,10 @@ async function useLiveMaps(kv: KvClient): Promise<void> {
     for (const map of maps) map[Symbol.dispose]();
     return values;
   });
+  await ask("watchQuery", async () => {
+    const results = kv.watchQuery(async (tx) => (await tx.get("n:1"))?.text(), { signal: undefined });
+    return [await results.next(), await results.return()];
+  });
   await askOddOptions("live", "prefix parse schema", async (odd) => (await kv.live(odd)).close());
   const map = await kv.live({ prefix: "n:" });
   await askOdd("live.waitFor", (odd) => map.waitFor(odd));

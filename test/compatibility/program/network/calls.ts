@@ -89,6 +89,7 @@ const CLIENT: Table = {
     "lock with waitMs": (kv) => kv.lock("b", { ...LASTING, waitMs: TTL_MS }),
     watch: (kv) => kv.watch().ready,
     live: (kv) => kv.live(),
+    watchQuery: (kv) => kv.watchQuery((tx) => tx.get("a")).next(),
   }),
   ...rows("KvClient", ({ connect }) => connect(), { "count of all": (kv) => kv.count().then(() => kv.close()) }),
   ...rows("Lock", ({ kv }) => kv.lock("a", LASTING), { release: (lock) => lock.release() }),

@@ -55,6 +55,13 @@ const CLIENT: Uses<KvClient> = {
   append: [(it) => it.append("k", "0"), { bytes: 2, ...written }],
   atomic: [(it) => it.atomic().check("k", null).commit(), "CONDITION_FAILED k"],
   transaction: [async (it) => await it.transaction((tx) => tx.get("k")), entry],
+  watchQuery: [
+    async (it) => {
+      for await (const result of it.watchQuery((tx) => tx.get("k"))) return result;
+      return undefined;
+    },
+    entry,
+  ],
   lock: [(it) => it.lock("k2").then((lock) => lock.release().then(() => lock.name)), "k2"],
   scan: [
     async (it) => [await toArray(it.scan({ prefix: "k" })), await toArray(it.scan({ values: true }))],

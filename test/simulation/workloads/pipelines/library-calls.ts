@@ -49,6 +49,7 @@ type OtherMember =
   | "count"
   | "watch"
   | "live"
+  | "watchQuery"
   | "lock"
   | "stream"
   | "collection"

@@ -1,0 +1,186 @@
+// `kv.watchQuery`: runs a function on a snapshot, and again whenever what it has read has changed (W16).
+//
+// Its `tx` is a transaction whose store is a copy (read-copy.ts), and whose commit sends nothing. So
+// it has the reads and limits of any other, but locks nothing, and needs no right to write. A change
+// only marks the query as stale. The run follows when the loop asks for its next result.
+import { badRequest, KvError, withOutcome } from "../../errors.ts";
+import { LIVE_LIST_PAUSE_MS, LIVE_LIST_READS_MAX, LIVE_QUERY_VOID_MS_MAX } from "../../limits.ts";
+import { monotonicMs } from "../../process/clock.ts";
+import { nextIteration } from "../../process/timers.ts";
+import type { Client } from "../collections/store/client.ts";
+import { inQueue } from "../collections/store/turns.ts";
+import { TransactionView } from "../collections/store/views.ts";
+import { CallDeadline } from "../connection/takeover-signs.ts";
+import { CLIENT_INTERNALS, type ClientInternals } from "../requests/client-internals.ts";
+import { clientClosed } from "../requests/close-gate.ts";
+import { isFinal, isRetryable } from "../requests/retries/retry-transient.ts";
+import { Atomic, type AtomicHost } from "../transactions/atomic.ts";
+import { RUNS_MAX } from "../transactions/run-transaction.ts";
+import { Transaction, type Work } from "../transactions/transaction.ts";
+import { checkNames, type CommitOptions, kindOf, NO_OPTIONS } from "../values/options.ts";
+import { onAbort } from "../waits/abort.ts";
+import { closable } from "../waits/closable.ts";
+import { backoffMs, type Deadline, hasExpired, pause, waitFor } from "../waits/deadline.ts";
+import { digestOfPlainData } from "./plain-data.ts";
+import { type Outcome, ReadCopy, type VoidRun } from "./read-copy.ts";
+import type { RunReads } from "./run-reads.ts";
+
+/** For runs that fetch everything. A new viewer does not wait for all that a failover has woken. */
+const FIRST_RUNS = { name: "first runs", runningMax: LIVE_LIST_READS_MAX };
+const LATER_RUNS = { name: "later runs", runningMax: LIVE_LIST_READS_MAX };
+/** A run may wait for nothing, so only one begins in each iteration of the event loop. */
+const STARTS = { name: "starts of runs", runningMax: 1 };
+/** A query needs one void run for each step from a busy key to the next. */
+const VOID_RUNS_WITHOUT_PAUSE = 4;
+
+/** Nothing is sent or held before the loop begins. @throws KvError BAD_REQUEST */
+export function watchQuery<Result>(
+  client: Client,
+  work: Work<Result>,
+  options: Pick<CommitOptions, "signal">,
+): AsyncGenerator<Result, void, undefined> {
+  if (typeof work !== "function") throw badRequest(`watchQuery needs a function that gets tx, not ${kindOf(work)}`);
+  checkNames("watchQuery", options);
+  const { signal } = options;
+  const internals = CLIENT_INTERNALS.get(client) as ClientInternals;
+  let query: LiveQuery<Result> | undefined;
+  async function* results(): AsyncGenerator<Result, void, undefined> {
+    if (signal?.aborted) return;
+    if (internals.gate.refuses) throw clientClosed();
+    query = new LiveQuery(client, internals, work, signal);
+    try {
+      for (let next = await query.next(); next; next = await query.next()) yield next.value;
+    } finally {
+      query.close();
+    }
+  }
+  return closable(results(), () => query?.close());
+}
+
+class LiveQuery<Result> {
+  readonly #client: Client;
+  readonly #internals: ClientInternals;
+  readonly #work: Work<Result>;
+  readonly #copy: ReadCopy;
+  readonly #closing = new AbortController();
+  readonly #unsubscribeAbort: () => void;
+  /** Until the first result, an outage is an error, as for any read. */
+  #firstDeadline: Deadline | undefined;
+  #isStale = true;
+  #onWake: (() => void) | undefined;
+  #nextRunAtMs = 0;
+  /** Of the last result, if that was plain data. */
+  #digest: string | undefined;
+
+  constructor(client: Client, internals: ClientInternals, work: Work<Result>, signal: AbortSignal | undefined) {
+    this.#client = client;
+    this.#internals = internals;
+    this.#work = work;
+    this.#copy = new ReadCopy(client, internals, this.#closing.signal, () => this.#wake());
+    this.#firstDeadline = new CallDeadline(internals.finder.takeover, { timeoutMs: internals.explicitTimeoutMs });
+    this.#unsubscribeAbort = onAbort(signal, () => this.close());
+    internals.watches.add(this);
+  }
+
+  close(): void {
+    this.#closing.abort();
+    this.#unsubscribeAbort();
+    this.#internals.watches.delete(this);
+    this.#copy.lost();
+  }
+
+  /** @returns undefined at the end */
+  async next(): Promise<{ readonly value: Result } | undefined> {
+    for (;;) {
+      if (!this.#isStale) await new Promise<void>((resolve) => (this.#onWake = resolve));
+      await pause(this.#untilClosed, this.#nextRunAtMs - monotonicMs());
+      const ended = await this.#validRun();
+      if (!ended) return undefined;
+      if (ended.status === "rejected") throw ended.reason;
+      this.#firstDeadline = undefined;
+      this.#nextRunAtMs = monotonicMs() + LIVE_LIST_PAUSE_MS;
+      const before = this.#digest;
+      this.#digest = digestOfPlainData(ended.value);
+      if (this.#digest === undefined || this.#digest !== before) return ended;
+    }
+  }
+
+  #wake(): void {
+    this.#isStale = true;
+    this.#onWake?.();
+  }
+
+  /** Runs the function until it has seen a state that existed. @returns undefined at the end */
+  async #validRun(): Promise<PromiseSettledResult<Result> | undefined> {
+    let [failures, voidRuns, sinceMs] = [0, 0, monotonicMs()];
+    for (;;) {
+      const outcome = await this.#runInTurn().catch((error: unknown) => this.#checkMayPass(error));
+      if (this.#isClosed) return undefined;
+      if (outcome === undefined) {
+        await pause(this.#untilClosed, backoffMs(++failures));
+        [voidRuns, sinceMs] = [0, monotonicMs()];
+      } else if (outcome.status !== "void") return outcome;
+      else if (++voidRuns >= RUNS_MAX && monotonicMs() - sinceMs >= LIVE_QUERY_VOID_MS_MAX) throw starved(outcome);
+      else if (voidRuns > VOID_RUNS_WITHOUT_PAUSE) await pause(this.#untilClosed, LIVE_LIST_PAUSE_MS);
+    }
+  }
+
+  /** @throws the error, unless the query waits for its end */
+  #checkMayPass(error: unknown): undefined {
+    const isPatient = !this.#firstDeadline || !hasExpired(this.#firstDeadline);
+    if (this.#isClosed || (isPatient && isRetryable(error) && !isFinal(error))) return undefined;
+    throw withOutcome(error, "failed");
+  }
+
+  #runInTurn(): Promise<Outcome<Result> | undefined> {
+    if (!this.#copy.isEmpty) return this.#run();
+    const { finder, timeoutMs } = this.#internals;
+    const [queue, outageMs] = this.#firstDeadline ? [FIRST_RUNS, timeoutMs] : [LATER_RUNS, Infinity];
+    return inQueue(finder, queue, { ...this.#untilClosed, outageMs }, () => this.#run());
+  }
+
+  /** It does not wait for the function once the query is closed. */
+  async #run(): Promise<Outcome<Result> | undefined> {
+    await inQueue(this.#internals.finder, STARTS, { ...this.#untilClosed, outageMs: Infinity }, nextIteration);
+    if (this.#isClosed) return undefined;
+    const running = this.#copy.run((reads) => this.#call(reads));
+    const result = await waitFor(this.#untilClosed, (end) => {
+      running.then(end, end);
+      return () => {};
+    });
+    return result === "done" ? await running : undefined;
+  }
+
+  async #call(reads: RunReads): Promise<Result> {
+    this.#isStale = false; // the snapshot has every change so far
+    const host: AtomicHost = {
+      client: this.#client,
+      wireValue: refuseWrite,
+      message: refuseWrite,
+      commit: async ({ changes }) => (changes.length > 0 ? refuseWrite() : { version: "" }),
+    };
+    const store = { get: reads.get.bind(reads), scanPage: reads.scanPage.bind(reads), atomic: () => new Atomic(host) };
+    const tx = new Transaction(store, NO_OPTIONS);
+    TransactionView.of(tx, this.#client, () => 0); // every run reads the same copy of a definition
+    const ended = await Transaction.run(tx, this.#work);
+    if (ended.status === "rejected") throw ended.reason;
+    return ended.value;
+  }
+
+  get #isClosed(): boolean {
+    return this.#closing.signal.aborted;
+  }
+
+  get #untilClosed(): Deadline {
+    return { deadlineAtMs: Infinity, signal: this.#closing.signal };
+  }
+}
+
+function refuseWrite(): never {
+  throw badRequest("the function of watchQuery can only read: write with kv.transaction; nothing was changed");
+}
+
+function starved({ cause }: VoidRun): KvError {
+  const problem = `watchQuery has had no consistent result for ${LIVE_QUERY_VOID_MS_MAX / 1_000} s, because ${cause}`;
+  return new KvError("CONDITION_FAILED", `${problem}: make its function faster, or let it read less`);
+}

@@ -1,0 +1,58 @@
+// Judges the results of one viewer against the true history (W16, W17). Each must show every shelf as
+// it was at one moment, and that moment must not be earlier than the last result's.
+import { monotonicMs } from "../../../../shared/process/clock.ts";
+import { answerOf, type Reading } from "./readings.ts";
+import { type Contents, EXPIRING, type Shelf } from "./shelf.ts";
+
+export class Judge {
+  readonly #shelves: readonly Shelf[];
+  /** The earliest moment, and by shelf the earliest step, that the last result may stand for. */
+  #atMs = monotonicMs();
+  #steps: readonly number[];
+
+  constructor(shelves: readonly Shelf[]) {
+    this.#shelves = shelves;
+    this.#steps = shelves.map(() => 0);
+  }
+
+  /** @returns the violation */
+  check(readings: readonly Reading[]): string | undefined {
+    const fitting = this.#shelves.map((shelf) =>
+      [...shelf.steps.keys()].filter((number) => {
+        const { contents } = shelf.steps[number]!;
+        return shows(readings, shelf, contents) || shows(readings, shelf, afterExpiry(contents));
+      }),
+    );
+    const shown = `${JSON.stringify(readings)}, which fits the steps ${JSON.stringify(fitting)}`;
+    if (fitting.some((numbers) => numbers.length === 0)) return `W16: a shelf never had ${shown}`;
+    const beginnings = this.#shelves.flatMap(({ steps }) => steps.map(({ begunAtMs }) => begunAtMs));
+    const moments = [this.#atMs, ...beginnings.filter((ms) => ms > this.#atMs).sort((one, other) => one - other)];
+    for (const atMs of moments) {
+      const stepsAt = this.#shelves.map((shelf, at) =>
+        fitting[at]!.find((number) => number >= this.#steps[at]! && mayHoldAt(shelf, number, atMs)),
+      );
+      if (stepsAt.includes(undefined)) continue;
+      // The result may also stand for a later moment, with other steps. Those are no earlier.
+      [this.#atMs, this.#steps] = [atMs, stepsAt as number[]];
+      return undefined;
+    }
+    return `W16: no moment since the steps ${JSON.stringify(this.#steps)} had ${shown}`;
+  }
+
+  /** Call it when all steps are confirmed. */
+  isCurrent(readings: readonly Reading[]): boolean {
+    return this.#shelves.every((shelf) => shows(readings, shelf, afterExpiry(shelf.steps.at(-1)!.contents)));
+  }
+}
+
+function shows(readings: readonly Reading[], { name }: Shelf, contents: Contents): boolean {
+  return readings.every(({ question, seen }) => question.shelf !== name || answerOf(contents, question) === seen);
+}
+
+function afterExpiry(contents: Contents): Contents {
+  return new Map([...contents].filter(([name]) => !EXPIRING.includes(name)));
+}
+
+function mayHoldAt({ steps }: Shelf, number: number, atMs: number): boolean {
+  return steps[number]!.begunAtMs <= atMs && atMs <= (steps[number + 1]?.confirmedAtMs ?? Infinity);
+}
