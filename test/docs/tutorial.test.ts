@@ -17,6 +17,7 @@ const CAN_RUN = HAS_PACKAGES && CHROMIUM !== undefined;
 const ODD_TITLE = "<b>a~x</b>";
 /** It has passed, so its reminders are due. */
 const DAY = "2026-05-18";
+const NEXT_DAY = "2026-05-19";
 
 function withConnect(program: string): string {
   const diff = examplesOf(PAGE).find(({ text }) => text.startsWith("- "))!.text;
@@ -83,6 +84,9 @@ test.skipIf(!CAN_RUN)("two windows stay current, and no request fails when the l
   );
   expect((await Promise.all(rivals)).filter(({ ok }) => ok)).toHaveLength(1);
   await bothShow(ODD_TITLE, "Rival");
+  await fetch(`${url}/bookings?title=Later&room=Attic&day=${NEXT_DAY}&start=9&end=10`, { method: "POST" });
+  await one.page.getByText("Bookings on the next day: 1").waitFor();
+  await expect.poll(() => onOpen.printed()).toContain("Reminder: Later");
 
   await onOpen.stop("SIGINT");
   await terminal.shell(grow);
@@ -115,10 +119,10 @@ test.skipIf(!CAN_RUN)("two windows stay current, and no request fails when the l
 // See test/pictures.md.
 if (process.env["PICTURES"] !== undefined)
   test("the pictures show seven bookings", async () => {
-    const { run, openWindow } = await setUp();
+    const { url, run, openWindow } = await setUp();
     await run("rooms.mjs", PROGRAM);
     const { page } = await openWindow();
-    await page.setViewportSize({ width: 920, height: 680 });
+    await page.setViewportSize({ width: 920, height: 720 });
     await book(page, "Sprint planning", "Attic", 9, 11);
     await book(page, "Design review", "Attic", 14, 16);
     await book(page, "Stand-up", "Garden", 8, 9);
@@ -126,6 +130,8 @@ if (process.env["PICTURES"] !== undefined)
     await book(page, "Retrospective", "Garden", 15, 17);
     await book(page, "Customer workshop", "Library", 10, 13);
     await book(page, "Interview", "Library", 14, 15);
+    await fetch(`${url}/bookings?title=Later&room=Attic&day=${NEXT_DAY}&start=9&end=10`, { method: "POST" });
+    await page.getByText("Bookings on the next day: 1").waitFor();
     await expect.poll(() => titlesIn(page)).toHaveLength(7);
     await book(page, "Budget meeting", "Attic", 10, 12);
     await page.getByText("That overlaps").waitFor();
