@@ -11,7 +11,7 @@ export const USAGE = `usage: npm run bench -- [--quick] [--only text] [--alone] 
        npm run bench -- --only greedy [--against dir] [--seconds 8]
        npm run bench -- --only redis-benchmark --against dir [--rounds 4] [--seconds 3]
        npm run bench -- --only idle [--against dir] | --only scrub | --only applications | --only streams [--rounds 4] [--seconds 3]
-       npm run bench -- --only open [--against dir] [--rounds 4] | --only in-memory | --only ranges
+       npm run bench -- --only open [--against dir] [--rounds 4] | --only in-memory | --only live-queries | --only ranges
        npm run bench -- --only embedded | --only everyday | --only shared | --only leader | --only connections [--rounds 4] [--seconds 3]
        npm run bench -- --only redis-benchmark | --only pubsub | --only jobs | --only backlog [--rounds 4] [--seconds 3]
        npm run bench -- --only addnode | --only expiry [--rounds 4] | --only failover [--kills 20] | --only watches`;

@@ -48,6 +48,7 @@
 //   --only scrub     puts and gets of `open` while a scrub catches up
 //   --only watches   10,000 readers of streams: opening them, their idle cost, and a failover; then
 //                    100,000 watches
+//   --only live-queries  the delay of `watchQuery` on `open`, and what 200 viewers cost the writers
 //   --only failover  kills the leader again and again, and measures how long writes stop;
 //                    --kills 20
 //
@@ -87,6 +88,7 @@ import { streams } from "./streams.ts";
 import type { Store } from "./systems/store.ts";
 import { Systems } from "./systems/systems.ts";
 import { addedNode, expiredKeys } from "./upkeep.ts";
+import { liveQueries } from "./live-queries.ts";
 import { watches } from "./watches.ts";
 
 /** Measurements of `ALONE` that take `--against`. */
@@ -172,6 +174,7 @@ const ALONE: Readonly<Record<string, Measurement>> = {
   ranges: async (flags, systems) => ({ rows: await ranges(systems, planOf(flags)) }),
   leader: async (flags, systems) => ({ rows: await leader(systems, planOf(flags)) }),
   watches: async () => ({ singles: await watches(note) }),
+  "live-queries": async () => ({ singles: await liveQueries(note) }),
   addnode: again(upkeep(addedNode)),
   expiry: upkeep(expiredKeys),
   "redis-benchmark": async (flags, systems) =>
