@@ -202,16 +202,17 @@ export class StoredCollection {
 
   /** The valid records of this tenant, or of all tenants if it has none. */
   async *examples(): AsyncGenerator<PlainRecord> {
-    for (const prefix of [recordPrefix(this.#scope), rootOf(this.name)]) {
-      let hasRecords = false;
-      let page: Page | undefined;
-      do {
-        page = await this.#scan(prefix, page?.next, SCAN_LIMIT_MAX);
-        hasRecords ||= page.items.length > 0;
-        yield* page.items;
-      } while (page.next !== undefined);
-      if (hasRecords) return;
+    let hasRecords = false;
+    for await (const record of this.#recordsBelow(recordPrefix(this.#scope))) {
+      hasRecords = true;
+      yield record;
     }
+    if (!hasRecords) yield* this.ofAllTenants();
+  }
+
+  /** Only the valid records. */
+  ofAllTenants(): AsyncGenerator<PlainRecord> {
+    return this.#recordsBelow(rootOf(this.name));
   }
 
   /** @throws KvError BAD_REQUEST, NOT_READY */
@@ -280,6 +281,14 @@ export class StoredCollection {
       ({ next } = page);
     } while (next !== undefined && items.length < limit);
     return { items, next };
+  }
+
+  async *#recordsBelow(prefix: string): AsyncGenerator<PlainRecord> {
+    let page: Page | undefined;
+    do {
+      page = await this.#scan(prefix, page?.next, SCAN_LIMIT_MAX);
+      yield* page.items;
+    } while (page.next !== undefined);
   }
 
   async #scan(

@@ -16,7 +16,16 @@ export function readValue(value: unknown, column: Column, hasSchema: boolean): R
   if (typeof value !== "number" && typeof value !== "string") return { value };
   if (!hasSchema && typeof value === "string" && !isEncoded(value, field)) return { value };
   const reading = typeof value === "number" ? readNumber(value, field, column) : readString(value, field, column);
-  return "problem" in reading && !hasSchema && name !== "id" ? { value } : reading;
+  if ("problem" in reading) return hasSchema || name === "id" ? reading : { value };
+  // Without a schema, the caller warns instead.
+  if (hasSchema && typeof reading.value !== typeof value && !holdsDates(field))
+    column.assume(conversionText(value, reading.value));
+  return reading;
+}
+
+function conversionText(value: string | number, converted: unknown): string {
+  if (typeof value === "string") return "text is read as the type of its field";
+  return typeof converted === "boolean" ? "0 and 1 are read as false and true" : "numbers are read as text";
 }
 
 /** `z.coerce` would make 0, false or 1970 of it. */
@@ -33,21 +42,17 @@ function readNumber(value: number, field: FieldType, column: Column): Reading {
   if (holdsDates(field)) return readText(String(value), field, column, ".");
   if (types.has("boolean")) {
     if (value !== 0 && value !== 1) return { problem: "is not true or false" };
-    column.assume("0 and 1 are read as false and true");
     return { value: value === 1 };
   }
   if (!types.has("text")) return { value };
   if (!Number.isSafeInteger(value) && (Number.isInteger(value) || !outputOf))
     return { problem: "may have lost digits: write it as text, in quotes" };
-  column.assume("numbers are read as text");
   return { value: String(value) };
 }
 
 function readString(value: string, field: FieldType, column: Column): Reading {
   if (field.types.has("text") && !field.hasOnlyDays) return { value };
-  const reading = readText(value, field, column, value.includes(",") ? undefined : ".");
-  if ("value" in reading && typeof reading.value !== "string") column.assume("text is read as the type of its field");
-  return reading;
+  return readText(value, field, column, value.includes(",") ? undefined : ".");
 }
 
 /** Whether the text stands for a type that its database or JSON lacks. */

@@ -27,10 +27,14 @@ export interface FieldTypes {
   doubtsAbout(record: Fields, given: Fields): Iterable<string>;
 }
 
+export type TypesByName = Map<string, Set<JsonType>>;
+
 export interface ReadOptions {
   readonly types: FieldTypes;
   /** Whether the application's schema will check the rows. */
   readonly hasSchema: boolean;
+  /** Those of these types that a record of any tenant has. Only if `types` come from records. */
+  readonly findStored?: ((wanted: TypesByName) => Promise<TypesByName>) | undefined;
   readonly remarks: Remarks;
   /** Gets the number of rows that are parsed so far. It may throw. */
   readonly onParsed: (rows: number) => void;

@@ -6,6 +6,7 @@ import { expect, test } from "vitest";
 import type { KvClient } from "../../../shared/client/client.ts";
 import type { Fields } from "../../../shared/json.ts";
 import { RECORDS_TITLE_ROWS_MAX } from "../../../shared/limits.ts";
+import { ANY } from "../../shared/client/collections/users.ts";
 import { LONG } from "../../support/long.ts";
 import { FakeCluster } from "../shell/fake-cluster.ts";
 import { CTRL_D, openTerminal } from "../shell/open-terminal.ts";
@@ -68,6 +69,45 @@ test.for([
     },
   );
   await fc.assert(property, { numRuns: LONG ? 150 : 10 });
+});
+
+/** Few names and values, so that those of two tenants meet. */
+const RIVAL_FIELDS = fc.dictionary(
+  fc.constantFrom("createdAt", "created_at", "value"),
+  fc.constantFrom(0, 1, 12, 1893542400, "12", "[1]", '{"a":1}', "2030-01-02 03:04", EXAMPLE.createdAt, true, [1], {}),
+  { minKeys: 1 },
+);
+
+test.for([
+  ["no schema", ""],
+  ["a schema that hides its fields", "--schema db.ts"],
+])("with %s, JSON loads again unchanged in a tenant with other names and types", async ([, option]) => {
+  const property = fc.asyncProperty(fc.array(RIVAL_FIELDS, { maxLength: 4 }), RIVAL_FIELDS, async (drawn, other) => {
+    await Promise.all(["users::", "users:copy:"].map((prefix) => kv.deletePrefix(prefix)));
+    await users.insertMany(drawn.map((fields, at) => ({ id: String(at), ...fields })));
+    const own = await users.tenant("copy").insert({ id: "own", ...other });
+    const { output } = await run("records users export -");
+    await run(`${IMPORT} --tenant copy ${option}`, output, { loadSchema: () => Promise.resolve(ANY) });
+    expect(await stored(users.tenant("copy"))).toEqual([...(await stored()), own]);
+  });
+  await fc.assert(property, { numRuns: LONG ? 500 : 30 });
+});
+
+test("each kind of conversion of JSON is one warning", async () => {
+  await users.insert(EXAMPLE);
+  const row = { ...EXAMPLE, active: 0, phone: 110, createdAt: "2030-01-02 03:04", tags: "[]" };
+  const rows = [
+    { ...row, id: "1" },
+    { ...row, id: "2" },
+    { ...EXAMPLE, id: "3", createdAt: 1893542400 },
+  ];
+  expect((await run(IMPORT, ndjson(rows))).errors.match(/(?<=^Warning: .*)line \d: [^.]*/gm)).toEqual([
+    "line 1: phone is converted from number to text",
+    "line 1: active is converted from number to boolean",
+    "line 1: createdAt is converted from text to date",
+    "line 1: tags is converted from text to array",
+    "line 3: createdAt is converted from number to date",
+  ]);
 });
 
 test("an export names the fields that CSV cannot hold", async () => {

@@ -8,7 +8,8 @@ import { COLLECTION_PROBLEMS_MAX, RECORDS_IMPORT_MAX, RECORDS_SAMPLE_MAX } from 
 import { csvRows } from "../../../records/files/read-csv.ts";
 import { isJson, jsonRows } from "../../../records/files/read-json.ts";
 import { Remarks } from "../../../records/files/remarks.ts";
-import type { FieldTypes } from "../../../records/files/rows.ts";
+import type { FieldTypes, ReadOptions } from "../../../records/files/rows.ts";
+import { Shape } from "../../../records/files/shape.ts";
 import { collectionKeyOf } from "../../../records/keys.ts";
 import { causeOfRefusal } from "../../../records/schema/refusals.ts";
 import { typesOf } from "../../../records/schema/schema-types.ts";
@@ -17,7 +18,7 @@ import { messageOf, UsageError } from "../../failure.ts";
 import { countOf, escaped } from "../../text.ts";
 import type { Action } from "./action.ts";
 import { NOTHING, readText, tooLarge } from "./import-text.ts";
-import { learnShape } from "./sample.ts";
+import { findTypes, learnShape } from "./sample.ts";
 
 export interface PlannedRow {
   readonly place: string;
@@ -60,9 +61,15 @@ export async function planImport(action: Action, source: string): Promise<Import
     if (rows > RECORDS_IMPORT_MAX) throw tooLarge(source, countOf(RECORDS_IMPORT_MAX, "record"));
     context.progress(`import: read ${countOf(rows, "record")}`);
   };
-  const options = { types, hasSchema: collection.schema !== undefined, remarks, onParsed };
+  const options: ReadOptions = {
+    types,
+    hasSchema: collection.schema !== undefined,
+    findStored: types instanceof Shape ? (wanted) => findTypes(action, wanted) : undefined,
+    remarks,
+    onParsed,
+  };
   const problems: string[] = [];
-  for (const row of isJson(text) ? jsonRows(text, options) : csvRows(text, options)) {
+  for (const row of isJson(text) ? await jsonRows(text, options) : csvRows(text, options)) {
     const problem = "problem" in row ? row.problem : refusalOf(() => add(row.place, row.fields));
     if (problem !== undefined) problems.push(`${source}, ${row.place}: ${problem}`);
     if (problems.length === COLLECTION_PROBLEMS_MAX) break;
