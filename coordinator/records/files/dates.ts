@@ -26,6 +26,7 @@ const FORMS = [
   String.raw`${WEEKDAY}(?<day>\d\d?)\.?[- ](?<monthName>[a-z]{3,9})\.?[- ](?<year>\d{4}|\d\d)`,
   String.raw`${WEEKDAY}(?<monthName>[a-z]{3,9})\.? (?<day>\d\d?),? (?<year>\d{4})`,
 ].map((day) => new RegExp(`^${day}(?:(?:T|,? +)${CLOCK}(?: ?${ZONE})?)?$`, "i"));
+const ZONED = new RegExp(String.raw`^\d{4}-\d\d-\d\d$|${CLOCK} ?${ZONE}`, "i");
 
 const UNIX_TIME = /^-?\d{1,13}(?:\.\d+)?$/;
 /** Both reach from 1973 to 2286. A shorter number may count days, as in Excel. */
@@ -74,6 +75,11 @@ export function readDay(text: string, column: DateColumn): Reading {
   if ("problem" in reading && reading !== NO_DATE) return reading;
   const [day, time] = "value" in reading ? String(reading.value).split("T") : [];
   return time === "00:00:00.000Z" ? { value: day } : { problem: "is not a day such as 2030-12-31" };
+}
+
+/** A day such as 2030-12-31 has one too: it begins in UTC. */
+export function hasZone(text: string): boolean {
+  return ZONED.test(text);
 }
 
 function partsOf(text: string): Parts | undefined {

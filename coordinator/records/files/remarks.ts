@@ -7,7 +7,7 @@ const SHOWN_CHARS_MAX = 40;
 export class Remarks {
   /** How the file is read, each with the fields or rows that it concerns. */
   readonly #assumptions = new Map<string, Set<string>>();
-  /** What may be a mistake, each with its first place. A terminal asks before it continues. */
+  /** What may be a mistake, each as it first occurs. A terminal asks before it continues. */
   readonly doubts = new Map<string, string>();
 
   assume(assumption: string, subject: string): void {
@@ -19,8 +19,9 @@ export class Remarks {
     return [...this.#assumptions].map(([assumption, subjects]) => `Note: ${assumption}: ${[...subjects].join(", ")}.`);
   }
 
-  doubt(doubt: string, place: string): void {
-    if (!this.doubts.has(doubt) && this.doubts.size < DOUBTS_MAX) this.doubts.set(doubt, place);
+  doubt(doubt: string, place: string, example?: string): void {
+    if (this.doubts.has(doubt) || this.doubts.size === DOUBTS_MAX) return;
+    this.doubts.set(doubt, `first in ${place}: ${doubt}${example === undefined ? "" : `: ${example}`}`);
   }
 }
 

@@ -1,15 +1,15 @@
 // `records --schema` with the real zod, valibot and ArkType. module.test.ts has the loading.
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { StandardSchema } from "../../../shared/client/values/schema.ts";
 import { SHEETS } from "../../coordinator/records/spreadsheets.ts";
-import { ANN, BOB, ndjson, run, stored, users, useUsers } from "../../coordinator/records/store.ts";
+import { ANN, BOB, ndjson, stored, users, useUsers } from "../../coordinator/records/store.ts";
 import type { Printed } from "../../coordinator/shell/run-shell.ts";
 import { ANY } from "../../shared/client/collections/users.ts";
 import { LONG } from "../../support/long.ts";
 import { compiled, DIALECTS, inForm, type Library } from "../collections-oracle/libraries.ts";
 import { HAS_PACKAGES } from "../packages.ts";
 import { EXPORTS, RECORDS } from "./exports.ts";
+import { runWith, zod } from "./schemas.ts";
 
 useUsers();
 
@@ -29,14 +29,6 @@ const USER: Readonly<Record<Library, string>> = {
     seenAt: "string.date.parse | null", "born?": /^[0-9-]{10}$/, score: "number", "bio?": "string",
     tags: "string[]", "home?": { city: "string" } })`,
 };
-
-function zod(fields: string, library: Library = "zod"): StandardSchema {
-  return compiled(library, `const z = it; return z.object({ id: z.string(), ${fields} })`);
-}
-
-function runWith(schema: StandardSchema, line: string, input?: string | Buffer): Promise<Printed> {
-  return run(`records users ${line} --schema db.ts`, input, { loadSchema: () => Promise.resolve(schema) });
-}
 
 describe.skipIf(!HAS_PACKAGES)("import", () => {
   test.for(DIALECTS)("each export fills an empty collection: $library, $form", async (dialect) => {

@@ -11,6 +11,7 @@ import { Remarks } from "../../../records/files/remarks.ts";
 import type { FieldTypes, ReadOptions } from "../../../records/files/rows.ts";
 import { Shape } from "../../../records/files/shape.ts";
 import { collectionKeyOf } from "../../../records/keys.ts";
+import { changesBySchema } from "../../../records/schema/changes.ts";
 import { causeOfRefusal } from "../../../records/schema/refusals.ts";
 import { typesOf } from "../../../records/schema/schema-types.ts";
 import type { PlainRecord } from "../../../records/stored-collection.ts";
@@ -53,7 +54,8 @@ export async function planImport(action: Action, source: string): Promise<Import
       if (placesByKey.has(key)) throw badRequest(`has the same ${index} as ${placesByKey.get(key)}`);
       placesByKey.set(key, place);
     }
-    for (const doubt of doubtsAbout(given, record, types)) remarks.doubt(doubt, place);
+    for (const [doubt, example] of changesBySchema(given, record)) remarks.doubt(doubt, place, example);
+    for (const doubt of types.doubtsAbout(record, given)) remarks.doubt(doubt, place);
     if (fields["id"] === undefined) plan.withoutId++;
     plan.rows.push({ place, record, given });
   };
@@ -91,16 +93,9 @@ async function fieldTypes(action: Action, hasOwnTypes: boolean): Promise<FieldTy
   });
 }
 
-function* doubtsAbout(given: Fields, record: Fields, types: FieldTypes): Generator<string> {
-  const dropped = Object.keys(given).filter((name) => !Object.hasOwn(record, name));
-  for (const name of dropped) yield `${name} is not stored, because the schema drops it`;
-  yield* types.doubtsAbout(record, given);
-}
-
 function printRemarks({ context }: Action, source: string, remarks: Remarks): void {
   for (const note of remarks.notes()) context.warn(escaped(note));
-  for (const [doubt, place] of remarks.doubts)
-    context.warn(escaped(`Warning: ${source}, first in ${place}: ${doubt}.`));
+  for (const doubt of remarks.doubts.values()) context.warn(escaped(`Warning: ${source}, ${doubt}.`));
 }
 
 function refuse({ context }: Action, problems: readonly string[]): never {

@@ -1,0 +1,44 @@
+// What an import says when the schema drops or guesses a value, and what it makes of SQL's NULL.
+import fc from "fast-check";
+import { describe, expect, test } from "vitest";
+import { ndjson, users, useUsers } from "../../coordinator/records/store.ts";
+import { LONG } from "../../support/long.ts";
+import { HAS_PACKAGES } from "../packages.ts";
+import { runWith, zod } from "./schemas.ts";
+
+useUsers();
+
+const DATE = "z.coerce.date()";
+/** The field `a`, its value, and the warning about it. */
+const LEAVES: readonly (readonly [schema: string, value: unknown, warning?: string])[] = [
+  ["z.object({ zipCode: z.string().optional() })", { zip_code: "01234" }, ".zip_code is not stored"],
+  ["z.object({})", { constructor: null }, ".constructor is not stored"],
+  ["z.array(z.number()).transform((all) => all.slice(0, 1))", [1, 2], " has elements that are not stored"],
+  [DATE, 1777629600, " is a number, which the schema reads as a date: 1777629600 becomes 1970-"],
+  [DATE, "2026-05-01T10:00:00", " has no time zone"],
+  [DATE, "01/02/2026", " has no time zone"],
+  [DATE, "2026-05-01"],
+  [DATE, "2026-05-01T10:00:00+02:00"],
+  [DATE, "Fri, 01 May 2026 10:00:00 GMT"],
+  ["z.string()", "2026-05-01T10:00:00"],
+  ["z.object({ b: z.number().default(1) })", {}],
+];
+
+describe.skipIf(!HAS_PACKAGES)("import", () => {
+  test("what the schema drops or guesses is named once, at any depth", async () => {
+    const levels = fc.array(fc.constantFrom(".in", "[]"), { minLength: 1, maxLength: 3 });
+    const property = fc.asyncProperty(fc.constantFrom(...LEAVES), levels, fc.boolean(), async (leaf, steps, isCsv) => {
+      let [schema, value] = leaf;
+      for (const step of steps.toReversed())
+        [schema, value] =
+          step === "[]" ? [`z.array(${schema})`, [value, value]] : [`z.object({ in: ${schema} })`, { in: value }];
+      const csv = `id,a\n1,"${JSON.stringify(value).replaceAll('"', '""')}"`;
+      const input = isCsv ? csv : ndjson([{ id: "1", a: value }]);
+      const { status, errors } = await runWith(zod(`a: ${schema}`), "import -", input);
+      await users.delete("1");
+      const expected = leaf[2] ? [expect.stringContaining(`: a${steps.join("")}${leaf[2]}`) as string] : [];
+      expect([status, errors.match(/^Warning: .*/gm) ?? []]).toEqual([0, expected]);
+    });
+    await fc.assert(property, { numRuns: LONG ? 500 : 40 });
+  });
+});
