@@ -52,15 +52,30 @@ export function readCell(cell: string, column: Column, mark: DecimalMark | undef
   if (IS_FAILED.test(cell)) return { problem: "is the error of a formula" };
   const { field } = column;
   if (!field) return { value: undefined };
-  const isText = field.types.has("text");
-  if ((isText ? cell : cell.trim()) !== "") return readText(textIn(cell), field, column, mark);
+  if ((field.types.has("text") ? cell : cell.trim()) === "") return readEmpty(field, column);
+  const reading = readText(textIn(cell), field, column, mark);
+  if (!isSqlNull(cell.trim()) || !(field.isOptional || field.types.has("null"))) return reading;
+  // Text never changes, because an export writes the text NULL in the same way.
+  if ("value" in reading && (!field.outputOf || field.outputOf(reading.value) !== undefined)) return reading;
+  column.assume(`${cell.trim()} is read as an empty cell`);
+  return readEmpty(field, column);
+}
+
+/** As the tools of MySQL, SQL Server and PostgreSQL write it. */
+export function isSqlNull(cell: unknown): boolean {
+  return cell === "NULL" || cell === "\\N";
+}
+
+function readEmpty(field: FieldType, column: Column): Reading {
   if (field.isOptional) {
     if (field.outputOf?.(undefined) !== undefined) column.assume("empty cells get the schema's default");
     else if (field.types.has("null")) column.assume("empty cells are read as absent, not as null");
     return { value: undefined };
   }
   if (field.types.has("null")) return { value: null };
-  return isText && !field.hasOnlyDays ? { value: "" } : { problem: "is empty, but the field needs a value" };
+  return field.types.has("text") && !field.hasOnlyDays
+    ? { value: "" }
+    : { problem: "is empty, but the field needs a value" };
 }
 
 /** Reads text as the one type of its field that it fits. */

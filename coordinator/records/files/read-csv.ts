@@ -2,7 +2,7 @@
 // tabs, and with empty rows and columns anywhere.
 import { isSameJson } from "../../../shared/client/collections/values/trees.ts";
 import { truncate } from "../../../shared/text.ts";
-import { type DecimalMark, markIn, readCell, textIn } from "./cells.ts";
+import { type DecimalMark, isSqlNull, markIn, readCell, textIn } from "./cells.ts";
 import { type Column, columnOf } from "./columns.ts";
 import { type Cells, type Table, tableIn } from "./csv-table.ts";
 import { withoutObjectId } from "./mongo.ts";
@@ -82,7 +82,14 @@ function rowOf(row: Cells, columns: readonly Column[], mark: DecimalMark | undef
     const plain = options.hasSchema ? withoutObjectId(cell, column.assume) : cell;
     const reading = isEmptyText ? { value: "" } : readCell(plain, column, mark);
     if ("problem" in reading) return { place, problem: `${name} ${cell && `${shown(cell)} `}${reading.problem}` };
+    if (isSqlNull(reading.value) && (!field?.outputOf || typeof field.outputOf(cell) === "string"))
+      options.remarks.doubt(`${name} has ${cell}, which is read as text`, place, nullAdvice(cell));
     if (reading.value !== undefined) fields.push([name, reading.value]);
   }
   return { place, fields: Object.fromEntries(fields) };
+}
+
+function nullAdvice(cell: string): string {
+  const transform = `z.preprocess((cell) => (cell === ${JSON.stringify(cell)} ? null : cell), z.string().nullable())`;
+  return `if it means null, use --schema with ${transform}`;
 }

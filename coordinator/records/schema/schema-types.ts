@@ -7,6 +7,7 @@ import { type InnerObject, objectsIn } from "../../../shared/client/collections/
 import { verdictOn } from "../../../shared/client/collections/values/conversions.ts";
 import type { StandardSchema } from "../../../shared/client/values/schema.ts";
 import { isObject, jsonIn } from "../../../shared/json.ts";
+import { isSqlNull } from "../files/cells.ts";
 import { postgresArraysIn } from "../files/postgres-array.ts";
 import type { FieldType, FieldTypes } from "../files/rows.ts";
 import { DAY } from "../files/shape.ts";
@@ -65,7 +66,7 @@ function fieldIn(objects: readonly InnerObject[], name: string, examples: readon
 
 function typicalOutputs(outputOf: (value: unknown) => unknown, examples: readonly unknown[]): unknown[] {
   const own = examples
-    .filter((example) => example !== "" && example !== null)
+    .filter((example) => example !== "" && example !== null && !isSqlNull(example))
     .slice(0, EXAMPLES_MAX)
     .flatMap((example) => [example, ...(typeof example === "string" ? parsedForms(example) : [])]);
   for (const samples of [SAMPLES, own]) {

@@ -1,7 +1,7 @@
 // What an import says when the schema drops or guesses a value, and what it makes of SQL's NULL.
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { ndjson, users, useUsers } from "../../coordinator/records/store.ts";
+import { ndjson, run, stored, users, useUsers } from "../../coordinator/records/store.ts";
 import { LONG } from "../../support/long.ts";
 import { HAS_PACKAGES } from "../packages.ts";
 import { runWith, zod } from "./schemas.ts";
@@ -40,5 +40,45 @@ describe.skipIf(!HAS_PACKAGES)("import", () => {
       expect([status, errors.match(/^Warning: .*/gm) ?? []]).toEqual([0, expected]);
     });
     await fc.assert(property, { numRuns: LONG ? 500 : 40 });
+  });
+
+  describe.for(["NULL", "\\N"])("the cell %s", (cell) => {
+    const csv = `id,a\n1,${cell}`;
+
+    test.for<[field: string, expected: unknown]>([
+      ["z.coerce.number().nullable()", null],
+      ["z.number().default(3)", 3],
+      ["z.coerce.boolean().optional()", undefined],
+      ["z.coerce.date().nullable()", null],
+      ["z.iso.date().nullable()", null],
+      ["z.array(z.string()).nullable()", null],
+      ['z.enum(["x"]).nullable()', null],
+      ["z.preprocess((a) => (/^(NULL|.N)$/.test(a) ? -1 : a), z.number().nullable())", -1],
+    ])("under %s is %s", async ([field, expected]) => {
+      expect((await runWith(zod(`a: ${field}`), "import -", csv)).errors).not.toContain("Warning");
+      expect(await stored()).toEqual([{ id: "1", a: expected }]);
+    });
+
+    test("is refused where an empty cell is", async () => {
+      expect((await runWith(zod("a: z.coerce.number()"), "import -", csv)).errors).toContain("not a plain number");
+    });
+
+    test("stays text, and the transform in the warning makes it null", async () => {
+      const { errors } = await runWith(zod("a: z.string().nullable()"), "import -", csv);
+      expect(await stored()).toEqual([{ id: "1", a: cell }]);
+      await users.delete("1");
+      const [transform] = /(?<=^Warning: .*row 2: a has .*)z\.preprocess.*\)/m.exec(errors) ?? [];
+      expect((await runWith(zod(`a: ${transform}`), "import -", csv)).errors).toBe("");
+      expect(await stored()).toEqual([{ id: "1", a: null }]);
+    });
+
+    test("means the same without a schema", async () => {
+      await users.insertMany([
+        { id: "x", a: "x", b: 1 },
+        { id: "y", a: null, b: null },
+      ]);
+      expect((await run("records users import -", `id,a,b\n1,${cell},${cell}`)).errors).toMatch(/Warning: .* a has/);
+      expect(await users.get("1")).toEqual({ id: "1", a: cell, b: null });
+    });
   });
 });
