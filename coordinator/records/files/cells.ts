@@ -2,7 +2,6 @@
 //
 // A cell has no type, so it takes that of its field. What a locale writes in its own way is
 // accepted if it has one meaning, and refused if it has two.
-import { storedDateOf } from "../../../shared/client/collections/values/dates.ts";
 import { isSameJson } from "../../../shared/client/collections/values/trees.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { isObject, jsonIn } from "../../../shared/json.ts";
@@ -10,6 +9,7 @@ import { type JsonType, typeOf } from "../json-types.ts";
 import { fitsNumber, parseJson } from "../typed-json.ts";
 import type { Column } from "./columns.ts";
 import { readDate, readDay } from "./dates.ts";
+import { isOwnNotation } from "./own-notation.ts";
 import { postgresArraysIn } from "./postgres-array.ts";
 import type { FieldType, Reading } from "./rows.ts";
 
@@ -94,14 +94,6 @@ export function readText(text: string, field: FieldType, column: Column, mark: D
   }
   if (valid.length === 0 && isOwnNotation(text, field)) return { value: text };
   return valid[0] ?? readings[0] ?? { problem: "has no known type, because the stored records have null: import JSON" };
-}
-
-/** Whether a transform reads the text, such as "$5". A coercion or fallback only guesses. */
-function isOwnNotation(text: string, { outputOf }: FieldType): boolean {
-  const output = outputOf?.(text);
-  if (output === undefined) return false;
-  const guesses = [Number(text), Number.parseFloat(text), storedDateOf(text), outputOf?.("\u2603"), null];
-  return !guesses.some((guess) => isSameJson(guess, output));
 }
 
 /** The mark that a number proves. 1,234 proves none. */

@@ -1,0 +1,37 @@
+// The schema is the user's only way to correct an import, so the import must not overrule it.
+import { afterEach, describe, expect, test, vi } from "vitest";
+import { stored, useUsers } from "../../coordinator/records/store.ts";
+import { compiled } from "../collections-oracle/libraries.ts";
+import { HAS_PACKAGES } from "../packages.ts";
+import { runWith, zod } from "./schemas.ts";
+
+useUsers();
+afterEach(() => void vi.unstubAllEnvs());
+
+describe.skipIf(!HAS_PACKAGES).for(["UTC", "Europe/London", "America/New_York"])("a date in %s", (zone) => {
+  const CSV = "id,day\n1,11-08-16";
+  const inUtc = (): string => "2016-11-08T00:00:00.000Z";
+
+  test.for<[transform: string, expected: () => string]>([
+    ['text.replace(/(..)-(..)-(..)/, "20$3-$1-$2")', inUtc],
+    ['new Date(text + " UTC")', inUtc],
+    ["Date.UTC(2016, new Date(text).getMonth(), new Date(text).getDate())", inUtc],
+    ["new Date(2016, text.slice(0, 2) - 1, text.slice(3, 5))", () => new Date(2016, 10, 8).toISOString()],
+  ])("is read by %s", async ([transform, expected]) => {
+    vi.stubEnv("TZ", zone);
+    const field = `z.preprocess((text) => (text?.length === 8 ? ${transform} : text), z.coerce.date())`;
+    await runWith(zod(`day: ${field}`), "import -", CSV);
+    expect(await stored()).toEqual([{ id: "1", day: expected() }]);
+  });
+
+  test.for([
+    ["zod", "it.object({ id: it.string(), day: it.coerce.date() })"],
+    ["zod", "it.object({ id: it.string(), day: it.string().transform((text) => new Date(Date.parse(text.trim()))) })"],
+    ["zod/v3", "it.object({ id: it.string(), day: it.coerce.date() })"],
+    ["valibot", "it.object({ id: it.string(), day: it.pipe(it.string(), it.toDate()) })"],
+    ["arktype", 'it.type({ id: "string", day: "string.date.parse" })'],
+  ] as const)("is not left to the guess of %s: %s", async ([library, source]) => {
+    vi.stubEnv("TZ", zone);
+    expect((await runWith(compiled(library, `return ${source}`), "import -", CSV)).errors).toContain("its century");
+  });
+});
