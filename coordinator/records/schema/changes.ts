@@ -11,7 +11,8 @@ export type Change = readonly [doubt: string, example?: string];
 type Pair = readonly [path: string, given: unknown, stored: unknown];
 
 export function* changesBySchema(row: Fields, record: Fields): Generator<Change> {
-  const pairs = fieldPairs("", row, record);
+  const isNowId = (value: unknown): boolean => !("id" in row) && !isObject(value) && String(value) === record["id"];
+  const pairs = fieldPairs("", row, record).filter(([, given, stored]) => stored !== undefined || !isNowId(given));
   for (const [path, given, stored] of pairs) {
     if (given === stored) continue;
     if (stored === undefined) yield [`${path} is not stored, because the schema drops it`];

@@ -1,6 +1,6 @@
 // The schema is the user's only way to correct an import, so the import must not overrule it.
 import { afterEach, describe, expect, test, vi } from "vitest";
-import { stored, useUsers } from "../../coordinator/records/store.ts";
+import { ndjson, stored, useUsers } from "../../coordinator/records/store.ts";
 import { compiled } from "../collections-oracle/libraries.ts";
 import { HAS_PACKAGES } from "../packages.ts";
 import { runWith, zod } from "./schemas.ts";
@@ -33,5 +33,39 @@ describe.skipIf(!HAS_PACKAGES).for(["UTC", "Europe/London", "America/New_York"])
   ] as const)("is not left to the guess of %s: %s", async ([library, source]) => {
     vi.stubEnv("TZ", zone);
     expect((await runWith(compiled(library, `return ${source}`), "import -", CSV)).errors).toContain("its century");
+  });
+});
+
+describe.skipIf(!HAS_PACKAGES)("the id", () => {
+  const FROM_FILM = "({ film_id, ...rest }) => ({ id: film_id, ...rest })";
+  const FILES = ["film_id,title\n7,Tea", ndjson([{ film_id: 7, title: "Tea" }])];
+
+  test.for([
+    [FROM_FILM, "z.string()", "7"],
+    [FROM_FILM, "z.coerce.string()", "7"],
+    [FROM_FILM, "z.string().default(() => crypto.randomUUID())", "7"],
+    ["(row) => ({ ...row, id: row.id ?? `film-${row.film_id}` })", "z.string()", "film-7"],
+    ["(row) => ({ ...row, id: row.title })", "z.string()", "Tea"],
+  ])("of the step %s is kept under %s", async ([step, field, id]) => {
+    const schema = zod(`id: ${field}, title: z.string()`, "zod", step);
+    for (const file of FILES) {
+      const { status, errors } = await runWith(schema, "import -", file);
+      expect([status, await stored()]).toEqual([0, [{ id, title: "Tea" }]]);
+      expect(errors).not.toContain(id === "7" ? "Warning" : "without an id");
+    }
+  });
+
+  test.for([
+    ["(row) => row", "z.coerce.string()"],
+    ["(row) => row", 'z.string().default("new")'],
+    ["(row) => row", "z.string().default(() => String(Date.now()))"],
+    ["(row) => row", "z.string().default(() => String(Math.random()))"],
+    ["(row) => ({ id: String(Math.random()), ...row })", "z.string()"],
+    ["(row) => ({ ...row, id: String(row.id) })", "z.string()"],
+    [FROM_FILM, "z.string()"],
+  ])("is generated if %s and %s do not take it from the row", async ([step, field]) => {
+    const { errors } = await runWith(zod(`id: ${field}, title: z.string()`, "zod", step), "import -", "title\nTea");
+    expect(errors).toContain("1 row without an id");
+    expect(await stored()).toEqual([{ id: expect.stringMatching(/^[\da-f-]{36}$/) as string, title: "Tea" }]);
   });
 });

@@ -12,6 +12,7 @@ import type { FieldTypes, ReadOptions } from "../../../records/files/rows.ts";
 import { Shape } from "../../../records/files/shape.ts";
 import { collectionKeyOf } from "../../../records/keys.ts";
 import { changesBySchema } from "../../../records/schema/changes.ts";
+import { derivedId } from "../../../records/schema/derived-id.ts";
 import { causeOfRefusal } from "../../../records/schema/refusals.ts";
 import { typesOf } from "../../../records/schema/schema-types.ts";
 import type { PlainRecord } from "../../../records/stored-collection.ts";
@@ -46,7 +47,8 @@ export async function planImport(action: Action, source: string): Promise<Import
   const plan = { rows: [] as PlannedRow[], withoutId: 0 };
   const placesByKey = new Map<string, string>();
   const add = (place: string, fields: Fields): void => {
-    const given = withId(fields);
+    const derived = collection.schema && !("id" in fields) ? derivedId(collection.schema, fields) : undefined;
+    const given = withId(fields, derived);
     const record = collection.asInserted(given);
     const bytes = Buffer.byteLength(recordJson(record.id, record));
     if (bytes > bytesMax) throw badRequest(`the record has ${bytes} bytes, and the limit is ${bytesMax}`);
@@ -54,9 +56,9 @@ export async function planImport(action: Action, source: string): Promise<Import
       if (placesByKey.has(key)) throw badRequest(`has the same ${index} as ${placesByKey.get(key)}`);
       placesByKey.set(key, place);
     }
-    for (const [doubt, example] of changesBySchema(given, record)) remarks.doubt(doubt, place, example);
+    for (const [doubt, example] of changesBySchema(fields, record)) remarks.doubt(doubt, place, example);
     for (const doubt of types.doubtsAbout(record, given)) remarks.doubt(doubt, place);
-    if (fields["id"] === undefined) plan.withoutId++;
+    if (fields["id"] === undefined && derived === undefined) plan.withoutId++;
     plan.rows.push({ place, record, given });
   };
   const onParsed = (rows: number): void => {
@@ -106,8 +108,8 @@ function refuse({ context }: Action, problems: readonly string[]): never {
 }
 
 /** @throws KvError BAD_REQUEST */
-function withId(fields: Fields): PlainRecord {
-  const { id = newId(), key } = fields;
+function withId(fields: Fields, derived: string | undefined): PlainRecord {
+  const { id = derived ?? newId(), key } = fields;
   if (typeof id !== "string") throw badRequest("the id must be text or a whole number");
   if (!("id" in fields) && typeof key === "string" && collectionKeyOf(key))
     throw badRequest("this is a key with its value, and no record: load it with `import`");
