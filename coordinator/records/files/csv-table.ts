@@ -29,7 +29,7 @@ export interface Table {
 
 interface Header extends Cells {
   readonly separator: string;
-  readonly fields: number;
+  readonly score: number;
   readonly isQuoted: boolean;
 }
 
@@ -53,22 +53,22 @@ export function tableIn(whole: string, names: FieldNames, { remarks, onParsed }:
     rows.push(mayHaveEmptyText ? { ...row, emptyTexts: emptyTextsIn(raw, separator) } : row);
   });
   // Without a header, it may be no CSV at all, and the first row shows that best.
-  return broken && (header.fields > 0 || rows.length === 0)
-    ? broken
-    : { separator, hasHeader: header.fields > 0, rows };
+  return broken && (header.score > 0 || rows.length === 0) ? broken : { separator, hasHeader: header.score > 0, rows };
 }
 
 function headerIn(start: string, separators: readonly string[], names: FieldNames): Header {
-  let best: Header = { number: 0, cells: [], separator: separators[0] ?? ",", fields: 0, isQuoted: false };
+  let best: Header = { number: 0, cells: [], separator: separators[0] ?? ",", score: 0, isQuoted: false };
   for (const separator of separators) {
     let above = 0;
     eachRow(start, { delimiter: separator, relax_quotes: true }, (row, raw) => {
       if (above++ > RECORDS_TITLE_ROWS_MAX) return;
       // After a space, quotes are still part of the cell.
       const titles = row.cells.map((cell) => textIn(cell.replace(/^ +"(.*)" *$/, "$1")));
-      const fields = new Set(titles.flatMap((title) => names.find(title) ?? [])).size;
-      if (fields > best.fields || (fields === best.fields && row.number < best.number))
-        best = { ...row, separator, fields, isQuoted: /"\w+"/.test(raw) };
+      // A close match counts twice, so that a title such as "Name:" loses to a header.
+      const close = new Set(titles.flatMap((title) => names.find(title) ?? [])).size;
+      const score = close + new Set(names.match(titles).values()).size;
+      if (score > best.score || (score === best.score && row.number < best.number))
+        best = { ...row, separator, score, isQuoted: /"\w+"/.test(raw) };
     });
   }
   return best;

@@ -40,7 +40,7 @@ function* objectTexts(text: string): Generator<readonly [line: number, json: str
 /** The only object of a file is a wrapper if a list in it has more of the collection's fields. */
 function unwrapped(place: string, only: Fields, names: FieldNames, options: ReadOptions): Iterable<Row> {
   const { types, hasSchema, remarks } = options;
-  const fieldsIn = (json: unknown): number => Object.keys(asFields(json)).filter((key) => names.find(key)).length;
+  const fieldsIn = (json: unknown): number => names.match(Object.keys(asFields(json))).size;
   // Without a schema, the list may be a new field of a record.
   if ("id" in only || (!hasSchema && fieldsIn(only) > 0)) return [{ place, fields: only }];
   const lists = Object.entries(only).flatMap(([key, list]) =>

@@ -11,12 +11,14 @@ import { shown } from "./remarks.ts";
 import type { ReadOptions, Row } from "./rows.ts";
 
 export function* csvRows(text: string, options: ReadOptions): Generator<Row> {
-  const names = new FieldNames(options);
+  const names = new FieldNames(options, "csv");
   const table = tableIn(text, names, options);
   if ("problem" in table) return yield table;
   const header = table.rows.shift();
   if (!header) return;
-  const columns = header.cells.map((title, at) => columnOf(nameOf(textIn(title), names), cellsAt(table, at), options));
+  const titles = header.cells.map(textIn);
+  const meanings = names.match(titles);
+  const columns = titles.map((title, at) => columnOf(nameOf(title, meanings, names), cellsAt(table, at), options));
   const problem = headerProblem(columns, table, options);
   if (problem !== undefined) return yield { place: `row ${header.number}`, problem };
   const mark = decimalMarkOf(columns, table);
@@ -33,8 +35,8 @@ function cellsAt({ rows }: Table, column: number): string[] {
   return rows.map(({ cells }) => cells[column] ?? "");
 }
 
-function nameOf(title: string, names: FieldNames): string {
-  const name = names.find(title) ?? title.trim();
+function nameOf(title: string, meanings: ReadonlyMap<string, string>, names: FieldNames): string {
+  const name = meanings.get(title) ?? title.trim();
   // Spreadsheets capitalise what is typed, which is not worth a remark.
   if (name.trim().toLowerCase() !== title.trim().toLowerCase()) names.noteRenamed(title, name);
   return name;

@@ -21,7 +21,7 @@ export function isJson(text: string): boolean {
 }
 
 export async function jsonRows(text: string, options: ReadOptions): Promise<Iterable<Row>> {
-  const names = new FieldNames(options);
+  const names = new FieldNames(options, "json");
   const rows: Row[] = [];
   const given: TypesByName = new Map();
   let problems = 0;
@@ -32,18 +32,19 @@ export async function jsonRows(text: string, options: ReadOptions): Promise<Iter
         given.set(key, (given.get(key) ?? new Set()).add(typeOf(value)));
     else if (++problems === COLLECTION_PROBLEMS_MAX) break;
   }
-  const kept: TypesByName = (await options.findStored?.(changeable(given, names, options))) ?? new Map();
-  const meanings = new Map([...given.keys()].map((key) => [key, kept.has(key) ? key : (names.find(key) ?? key)]));
+  const meanings = names.match([...given.keys()]);
+  const kept: TypesByName = (await options.findStored?.(changeable(given, meanings, options))) ?? new Map();
+  for (const key of kept.keys()) meanings.set(key, key);
   for (const [at, row] of rows.entries())
     if ("fields" in row) rows[at] = { place: row.place, fields: plainFields(row.fields, meanings, names, options) };
-  return typedRows(rows, new Set(meanings.values()), kept, options);
+  return typedRows(rows, new Set(["id", ...meanings.values()]), kept, options);
 }
 
 /** The keys that would get another name, and the types that their field lacks. */
-function changeable(given: TypesByName, names: FieldNames, { types }: ReadOptions): TypesByName {
+function changeable(given: TypesByName, meanings: ReadonlyMap<string, string>, { types }: ReadOptions): TypesByName {
   const found: TypesByName = new Map();
   for (const [key, all] of given) {
-    const name = names.find(key);
+    const name = meanings.get(key);
     if (name === undefined || key === "id") continue;
     const held = types.field(name, [])?.types;
     const converted = [...all].filter((type) => CONVERTIBLE.has(type) && !held?.has(type));
@@ -72,8 +73,7 @@ function plainFields(
 function* typedRows(rows: Row[], used: ReadonlySet<string>, kept: TypesByName, options: ReadOptions): Generator<Row> {
   const valuesOf = (name: string): unknown[] =>
     rows.map((row) => ("fields" in row ? ownField(row.fields, name) : undefined)).filter((one) => one !== undefined);
-  const names = ["id", ...options.types.names].filter((name) => used.has(name));
-  const columns = new Map([...new Set(names)].map((name) => [name, columnOf(name, valuesOf(name), options)]));
+  const columns = new Map([...used].map((name) => [name, columnOf(name, valuesOf(name), options)]));
   // Each row is released as soon as it is read.
   rows.reverse();
   for (let row = rows.pop(); row; row = rows.pop())

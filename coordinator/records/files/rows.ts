@@ -33,6 +33,8 @@ export interface ReadOptions {
   readonly types: FieldTypes;
   /** Whether the application's schema will check the rows. */
   readonly hasSchema: boolean;
+  /** The names that the schema reads. A step may convert such a column in its own way. */
+  readonly askedFor: ReadonlySet<string>;
   /** Those of these types that a record of any tenant has. Only if `types` come from records. */
   readonly findStored?: ((wanted: TypesByName) => Promise<TypesByName>) | undefined;
   readonly remarks: Remarks;

@@ -39,6 +39,19 @@ export function typesOf(schema: StandardSchema): FieldTypes | undefined {
   };
 }
 
+/** The names that the schema or one of its steps looks up in a record. */
+export function namesAskedBy(schema: StandardSchema): Set<string> {
+  const names = new Set<string>();
+  const noting =
+    <Result>(trap: (record: object, name: string | symbol) => Result) =>
+    (record: object, name: string | symbol): Result => {
+      names.add(String(name));
+      return trap(record, name);
+    };
+  verdictOn(schema, new Proxy({}, { get: noting(Reflect.get), has: noting(Reflect.has) }));
+  return names;
+}
+
 /** In a union, a field takes what it takes in any of the objects. */
 function fieldIn(objects: readonly InnerObject[], name: string, examples: readonly unknown[]): FieldType {
   const schemas = objects.flatMap(({ fields }) => fields.get(name) ?? []);

@@ -1,6 +1,6 @@
 // The schema is the user's only way to correct an import, so the import must not overrule it.
 import { afterEach, describe, expect, test, vi } from "vitest";
-import { ndjson, stored, useUsers } from "../../coordinator/records/store.ts";
+import { ndjson, run, stored, users, useUsers } from "../../coordinator/records/store.ts";
 import { compiled } from "../collections-oracle/libraries.ts";
 import { HAS_PACKAGES } from "../packages.ts";
 import { runWith, zod } from "./schemas.ts";
@@ -67,5 +67,52 @@ describe.skipIf(!HAS_PACKAGES)("the id", () => {
     const { errors } = await runWith(zod(`id: ${field}, title: z.string()`, "zod", step), "import -", "title\nTea");
     expect(errors).toContain("1 row without an id");
     expect(await stored()).toEqual([{ id: expect.stringMatching(/^[\da-f-]{36}$/) as string, title: "Tea" }]);
+  });
+});
+
+describe.skipIf(!HAS_PACKAGES)("names", () => {
+  const FIELDS = ["capacite", "loadMw", "growth", "$"].map((name) => `${name}: z.number().optional()`).join();
+
+  test.for<[titles: string[], expected: object]>([
+    [["Capacité", "Load [MW]"], { capacite: 0, loadMw: 1 }],
+    [["id", "Growth %", "Growth"], { growth: 2 }],
+    [["id", "Growth %", "Growth ($)"], {}],
+    [["id", "%"], {}],
+  ])("%j fill %j", async ([titles, expected]) => {
+    const csv = `Growth:\n${titles.join()}\n${titles.map((_, at) => at).join()}`;
+    const json = JSON.stringify({ data: [Object.fromEntries(titles.map((title, at) => [title, at]))] });
+    for (const file of [csv, json]) {
+      await runWith(zod(FIELDS), "import -", file);
+      const found = await stored();
+      expect(found).toEqual([{ id: expect.any(String) as string, ...expected }]);
+      await users.delete(String(found[0]?.["id"]));
+    }
+  });
+
+  test("a key of JSON means the same in each record", async () => {
+    await runWith(
+      zod(FIELDS),
+      "import -",
+      ndjson([
+        { id: "1", "Growth %": 5 },
+        { id: "2", Growth: 7 },
+      ]),
+    );
+    expect(await stored()).toEqual([{ id: "1" }, { id: "2", growth: 7 }]);
+  });
+
+  test("a column that a step reads keeps its name", async () => {
+    const step = '({ "Growth %": percent, ...rest }) => ({ growth: percent / 100, ...rest })';
+    await runWith(zod(FIELDS, "zod", step), "import -", "id,Growth %,Capacité\n1,50,2");
+    expect(await stored()).toEqual([{ id: "1", growth: 0.5, capacite: 2 }]);
+  });
+
+  test("without a schema, only CSV is matched so loosely", async () => {
+    await users.insert({ id: "0", price: 1 });
+    for (const file of ["id,price$\n1,2", ndjson([{ id: "2", price$: 2 }])]) await run("records users import -", file);
+    expect((await stored()).slice(1)).toEqual([
+      { id: "1", price: 2 },
+      { id: "2", price$: 2 },
+    ]);
   });
 });

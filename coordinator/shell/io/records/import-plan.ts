@@ -14,7 +14,7 @@ import { collectionKeyOf } from "../../../records/keys.ts";
 import { changesBySchema } from "../../../records/schema/changes.ts";
 import { derivedId } from "../../../records/schema/derived-id.ts";
 import { causeOfRefusal } from "../../../records/schema/refusals.ts";
-import { typesOf } from "../../../records/schema/schema-types.ts";
+import { namesAskedBy, typesOf } from "../../../records/schema/schema-types.ts";
 import type { PlainRecord } from "../../../records/stored-collection.ts";
 import { messageOf, UsageError } from "../../failure.ts";
 import { countOf, escaped } from "../../text.ts";
@@ -68,6 +68,7 @@ export async function planImport(action: Action, source: string): Promise<Import
   const options: ReadOptions = {
     types,
     hasSchema: collection.schema !== undefined,
+    askedFor: collection.schema ? namesAskedBy(collection.schema) : new Set(),
     findStored: types instanceof Shape ? (wanted) => findTypes(action, wanted) : undefined,
     remarks,
     onParsed,
