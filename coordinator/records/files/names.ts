@@ -56,6 +56,7 @@ export class FieldNames {
   }
 
   noteRenamed(title: string, name: string): void {
+    this.#options.remarks.titles.set(name, title.trim());
     this.#options.remarks.assume("names are matched to fields", `${title.trim()} as ${name}`);
   }
 

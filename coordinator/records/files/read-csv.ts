@@ -76,14 +76,16 @@ function rowOf(row: Cells, columns: readonly Column[], mark: DecimalMark | undef
     const { name, field } = column;
     const cell = cells[at] ?? "";
     if (!field && cell.trim() !== "") {
-      if (name === "") return { place, problem: `${shown(cell)} is in column ${at + 1}, which has no name` };
+      if (name === "")
+        return { place, kind: `column ${at + 1}`, problem: `${shown(cell)} is in column ${at + 1}, which has no name` };
       fields.push([name, textIn(cell)]); // the schema drops, keeps or refuses it
       continue;
     }
     const isEmptyText = emptyTexts?.includes(at) && field?.outputOf?.("") === "";
     const plain = options.hasSchema ? withoutObjectId(cell, column.assume) : cell;
     const reading = isEmptyText ? { value: "" } : readCell(plain, column, mark);
-    if ("problem" in reading) return { place, problem: `${name} ${cell && `${shown(cell)} `}${reading.problem}` };
+    if ("problem" in reading)
+      return { place, path: [name], problem: `${name} ${cell && `${shown(cell)} `}${reading.problem}` };
     if (isSqlNull(reading.value) && (!field?.outputOf || typeof field.outputOf(cell) === "string"))
       options.remarks.doubt(`${name} has ${cell}, which is read as text`, place, nullAdvice(cell));
     if (reading.value !== undefined) fields.push([name, reading.value]);

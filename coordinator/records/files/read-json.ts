@@ -91,11 +91,7 @@ function typedRow(
   for (const [name, value] of Object.entries(given)) {
     const column = kept.get(name)?.has(typeOf(value)) ? undefined : columns.get(name);
     const reading = column ? readValue(value, column, hasSchema) : { value };
-    if ("problem" in reading)
-      return {
-        place,
-        problem: `${name} ${typeof value === "string" ? shown(value) : String(value)} ${reading.problem}`,
-      };
+    if ("problem" in reading) return { place, path: [name], problem: `${name} ${shown(value)} ${reading.problem}` };
     if (!hasSchema && reading.value !== value)
       remarks.doubt(`${name} is converted from ${typeOf(value)} to ${typeOf(reading.value)}`, place);
     if (reading.value !== undefined) fields.push([name, reading.value]);

@@ -1,5 +1,5 @@
 // Collects what an import tells its user before the first write, so that each is said once.
-import { truncate } from "../../../shared/text.ts";
+import { jsonText, truncate } from "../../../shared/text.ts";
 
 const DOUBTS_MAX = 100;
 const SHOWN_CHARS_MAX = 40;
@@ -9,6 +9,8 @@ export class Remarks {
   readonly #assumptions = new Map<string, Set<string>>();
   /** What may be a mistake, each as it first occurs. A terminal asks before it continues. */
   readonly doubts = new Map<string, string>();
+  /** The columns that have another name than their field, by field. */
+  readonly titles = new Map<string, string>();
 
   assume(assumption: string, subject: string): void {
     const subjects = this.#assumptions.get(assumption) ?? new Set();
@@ -25,7 +27,8 @@ export class Remarks {
   }
 }
 
-/** A cell or a name of the file, for a message. */
-export function shown(text: string): string {
-  return JSON.stringify(truncate(text, SHOWN_CHARS_MAX));
+/** A value or a name of the file, for a message. */
+export function shown(value: unknown): string {
+  if (typeof value === "string") return JSON.stringify(truncate(value, SHOWN_CHARS_MAX));
+  return truncate(jsonText(value), SHOWN_CHARS_MAX);
 }

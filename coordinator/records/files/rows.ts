@@ -3,8 +3,16 @@ import type { Fields } from "../../../shared/json.ts";
 import type { JsonType } from "../json-types.ts";
 import type { Remarks } from "./remarks.ts";
 
+export interface Problem {
+  readonly problem: string;
+  /** Of its field, such as `["items", 2, "price"]`. */
+  readonly path?: readonly (string | number)[];
+  /** Without a field: what it shares with other rows, although their text differs. */
+  readonly kind?: string;
+}
+
 /** `place` is such as `row 3`, as a spreadsheet counts, or `line 3`. */
-export type Row = { readonly place: string } & ({ readonly fields: Fields } | { readonly problem: string });
+export type Row = { readonly place: string } & ({ readonly fields: Fields } | Problem);
 
 /** An undefined value means that the record lacks the field. */
 export type Reading = { readonly value: unknown } | { readonly problem: string };

@@ -2,10 +2,14 @@
 // which may quote a secret, but the user of a command can read the record anyway.
 import type { RecordKey } from "../../../shared/client/collections/model/format.ts";
 import { DATE_ADVICE, decode } from "../../../shared/client/collections/values/record-codec.ts";
-import { isSameJson } from "../../../shared/client/collections/values/trees.ts";
+import { verdictOn } from "../../../shared/client/collections/values/conversions.ts";
+import { objectsIn } from "../../../shared/client/collections/values/field-schemas.ts";
+import { isSameJson, ownField } from "../../../shared/client/collections/values/trees.ts";
 import type { StandardSchema } from "../../../shared/client/values/schema.ts";
 import { KvError } from "../../../shared/errors.ts";
-import { type Fields, fieldsIn } from "../../../shared/json.ts";
+import { type Fields, fieldsIn, isObject } from "../../../shared/json.ts";
+import { shown } from "../files/remarks.ts";
+import type { Problem } from "../files/rows.ts";
 
 interface Issue {
   readonly path: readonly (string | number)[];
@@ -15,7 +19,27 @@ interface Issue {
 /** Such as `email: Invalid email address; age: Too small`. */
 export function causeOfRefusal({ details, message }: KvError): string {
   const issues = details["issues"] as readonly Issue[] | undefined;
-  return issues?.map(issueText).join("; ") ?? message;
+  return issues?.map((issue) => issueText(issue)).join("; ") ?? message;
+}
+
+/** Why a row cannot be inserted, with each refused field and its value. */
+export function problemsOf(error: unknown, schema: StandardSchema | undefined, row: Fields): Problem[] {
+  const { issues, key } = (error instanceof KvError ? error.details : {}) as { issues?: Issue[]; key?: string };
+  // A transform may throw anything.
+  const cause = error instanceof Error ? error.message : String(error);
+  const thrower = !issues && schema ? throwingField(schema, row) : undefined;
+  const found = thrower === undefined ? issues : [{ path: [thrower], message: cause }];
+  // The library's messages differ by the key of the record.
+  if (!found?.length) return [{ problem: cause, ...(key !== undefined && { kind: (error as KvError).code }) }];
+  return found.map((issue) => ({
+    problem: issueText(issue, row),
+    ...(issue.path.length > 0 && { path: issue.path }),
+  }));
+}
+
+function throwingField(schema: StandardSchema, row: Fields): string | undefined {
+  const fields = objectsIn(schema).flatMap((object) => [...object.fields]);
+  return fields.find(([name, field]) => name in row && verdictOn(field, row[name]).issues?.length === 0)?.[0];
 }
 
 /** A stored record as the application reads it, or undefined if it cannot. */
@@ -43,7 +67,9 @@ function recordOrRefusal(schema: StandardSchema, at: RecordKey, text: string): F
   }
 }
 
-function issueText({ path, message }: Issue): string {
+function issueText({ path, message }: Issue, row?: Fields): string {
+  const value = path.reduce<unknown>((parent, name) => (isObject(parent) ? ownField(parent, name) : undefined), row);
+  const field = path.join(".") + (value === undefined ? "" : ` ${shown(value)}`);
   const advice = /expected date\b/i.test(message) ? ` (${DATE_ADVICE})` : "";
-  return (path.length === 0 ? message : `${path.join(".")}: ${message}`) + advice;
+  return (path.length === 0 ? message : `${field}: ${message}`) + advice;
 }

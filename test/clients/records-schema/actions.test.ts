@@ -77,7 +77,7 @@ describe.skipIf(!HAS_PACKAGES)("import", () => {
     ["z.string().length(10)", "31.12.2030", "31.12.2030"],
     ["z.string()", `ObjectId(${"5f".repeat(12)})`, "5f".repeat(12)],
     ['z.enum(["7", "8"])', "7", "7"],
-    ['z.enum(["a", "b"])', "c", /row 2: a: Invalid option/],
+    ['z.enum(["a", "b"])', "c", /row 2: a "c": Invalid option/],
     ["z.string()", "x\nid;a", /row 3: repeats the header/],
     ["z.literal([7, 8])", "7", 7],
     ['z.number().or(z.literal("auto"))', "auto", "auto"],
@@ -99,7 +99,9 @@ describe.skipIf(!HAS_PACKAGES)("import", () => {
     const rows = [ANN, { ...BOB, email: "ANN@example.org" }, { ...BOB, age: null }, ...wrong];
     const schema = zod("email: z.email().toLowerCase(), age: z.coerce.number()");
     const { status, errors } = await runWith(schema, "import -", ndjson(rows));
-    expect(errors).toMatch(/line 2: has the same email.*line 3: age null.*line 33: email: Invalid.*Refused 32 rows/s);
+    expect(errors).toMatch(
+      /line 3: age null.*line 4: email "x".* lines 5-33.*Refused 32 rows.*line 2: has the same email as line 1: "ann@/s,
+    );
     expect([status, await stored()]).toEqual([2, []]);
   });
 

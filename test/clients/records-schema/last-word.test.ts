@@ -116,3 +116,29 @@ describe.skipIf(!HAS_PACKAGES)("names", () => {
     ]);
   });
 });
+
+describe.skipIf(!HAS_PACKAGES)("a refusal", () => {
+  const THROWS = '(text) => { if (text.startsWith("x")) throw new Error("no"); return text; }';
+
+  test.for([
+    ["zod", "it.email()"],
+    ["zod", "it.number()"],
+    ["zod", `it.string().transform(${THROWS})`],
+    ["valibot", "it.pipe(it.string(), it.email())"],
+    ["valibot", `it.pipe(it.string(), it.transform(${THROWS}))`],
+  ] as const)("by %s's %s has the column and the value, once", async ([library, field]) => {
+    const schema = compiled(library, `return it.object({ id: it.string(), homePage: ${field} })`);
+    const rows = Array.from({ length: 30 }, (_, at) => `${at},x${at}`);
+    const { errors } = await runWith(schema, "import -", ["id,Home Page", ...rows].join("\n"));
+    expect(errors.split("\n").filter((line) => /row \d/.test(line))).toEqual([
+      expect.stringMatching(/row 2: homePage "x0".* "Home Page".* rows 3-31/),
+    ]);
+  });
+
+  test("names each wrong column of a row, also a nested or a missing one", async () => {
+    const schema = zod("age: z.number(), items: z.array(z.object({ n: z.number() }))");
+    const rows = [[{ n: 1 }, { n: "\u001b" }], [], [{ n: true }]].map((items, id) => ({ id, items }));
+    const { errors } = await runWith(schema, "import -", ndjson(rows));
+    expect(errors).toMatch(/line 1: items.1.n "\\u001b": .* line 3\nRefused 3 rows.*\n.*line 1: age: .* lines 2-3/);
+  });
+});

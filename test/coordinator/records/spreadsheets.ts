@@ -152,7 +152,7 @@ export const SHEETS = fc
       ...lines,
       ...(flags.has("no last line end") ? [] : [""]),
     ].join(lineEnd);
-    const lost = loss && new RegExp(`row ${rows.length}: (${loss[0]} "|.* may be)`);
+    const lost = loss && new RegExp(`row ${rows.length}: ${loss[0]} "|: .* may be`);
     const isUnordered =
       times === "local" && (["born", "createdAt"] as const).some((name) => lacksOrder(records.map((one) => one[name])));
     return {

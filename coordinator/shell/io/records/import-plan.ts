@@ -2,21 +2,22 @@
 // file, and what is stored is what was checked.
 import { newId } from "../../../../shared/client/collections/model/ids.ts";
 import { recordJson } from "../../../../shared/client/collections/values/record-json.ts";
-import { badRequest, KvError } from "../../../../shared/errors.ts";
+import { badRequest } from "../../../../shared/errors.ts";
 import type { Fields } from "../../../../shared/json.ts";
 import { COLLECTION_PROBLEMS_MAX, RECORDS_IMPORT_MAX, RECORDS_SAMPLE_MAX } from "../../../../shared/limits.ts";
 import { csvRows } from "../../../records/files/read-csv.ts";
 import { isJson, jsonRows } from "../../../records/files/read-json.ts";
-import { Remarks } from "../../../records/files/remarks.ts";
-import type { FieldTypes, ReadOptions } from "../../../records/files/rows.ts";
+import { RefusedRows } from "../../../records/files/refused-rows.ts";
+import { Remarks, shown } from "../../../records/files/remarks.ts";
+import type { FieldTypes, Problem, ReadOptions } from "../../../records/files/rows.ts";
 import { Shape } from "../../../records/files/shape.ts";
 import { collectionKeyOf } from "../../../records/keys.ts";
 import { changesBySchema } from "../../../records/schema/changes.ts";
 import { derivedId } from "../../../records/schema/derived-id.ts";
-import { causeOfRefusal } from "../../../records/schema/refusals.ts";
+import { problemsOf } from "../../../records/schema/refusals.ts";
 import { namesAskedBy, typesOf } from "../../../records/schema/schema-types.ts";
 import type { PlainRecord } from "../../../records/stored-collection.ts";
-import { messageOf, UsageError } from "../../failure.ts";
+import { UsageError } from "../../failure.ts";
 import { countOf, escaped } from "../../text.ts";
 import type { Action } from "./action.ts";
 import { NOTHING, readText, tooLarge } from "./import-text.ts";
@@ -46,20 +47,22 @@ export async function planImport(action: Action, source: string): Promise<Import
   const bytesMax = await context.valueBytesMax();
   const plan = { rows: [] as PlannedRow[], withoutId: 0 };
   const placesByKey = new Map<string, string>();
-  const add = (place: string, fields: Fields): void => {
+  const add = (place: string, fields: Fields): Problem[] => {
     const derived = collection.schema && !("id" in fields) ? derivedId(collection.schema, fields) : undefined;
     const given = withId(fields, derived);
     const record = collection.asInserted(given);
     const bytes = Buffer.byteLength(recordJson(record.id, record));
     if (bytes > bytesMax) throw badRequest(`the record has ${bytes} bytes, and the limit is ${bytesMax}`);
     for (const [key, index] of collection.conflicts.uniqueKeysOf(record)) {
-      if (placesByKey.has(key)) throw badRequest(`has the same ${index} as ${placesByKey.get(key)}`);
+      const first = placesByKey.get(key);
+      if (first !== undefined) return [duplicateOf(first, index, record, collection)];
       placesByKey.set(key, place);
     }
     for (const [doubt, example] of changesBySchema(fields, record)) remarks.doubt(doubt, place, example);
     for (const doubt of types.doubtsAbout(record, given)) remarks.doubt(doubt, place);
     if (fields["id"] === undefined && derived === undefined) plan.withoutId++;
     plan.rows.push({ place, record, given });
+    return [];
   };
   const onParsed = (rows: number): void => {
     if (rows > RECORDS_IMPORT_MAX) throw tooLarge(source, countOf(RECORDS_IMPORT_MAX, "record"));
@@ -73,15 +76,18 @@ export async function planImport(action: Action, source: string): Promise<Import
     remarks,
     onParsed,
   };
-  const problems: string[] = [];
+  const refused = new RefusedRows();
   for (const row of isJson(text) ? await jsonRows(text, options) : csvRows(text, options)) {
-    const problem = "problem" in row ? row.problem : refusalOf(() => add(row.place, row.fields));
-    if (problem !== undefined) problems.push(`${source}, ${row.place}: ${problem}`);
-    if (problems.length === COLLECTION_PROBLEMS_MAX) break;
+    try {
+      refused.add(row.place, "problem" in row ? [row] : add(row.place, row.fields));
+    } catch (error) {
+      refused.add(row.place, problemsOf(error, collection.schema, "fields" in row ? row.fields : {}));
+    }
+    if (refused.count === COLLECTION_PROBLEMS_MAX) break;
     context.progress(`import: checked ${countOf(plan.rows.length, "record")}`);
   }
   printRemarks(action, source, remarks);
-  if (problems.length > 0) refuse(action, problems);
+  if (refused.count > 0) refuse(action, source, refused.count, refused.lines(remarks));
   return { ...plan, hasDoubts: remarks.doubts.size > 0 };
 }
 
@@ -101,11 +107,17 @@ function printRemarks({ context }: Action, source: string, remarks: Remarks): vo
   for (const doubt of remarks.doubts.values()) context.warn(escaped(`Warning: ${source}, ${doubt}.`));
 }
 
-function refuse({ context }: Action, problems: readonly string[]): never {
-  const { length } = problems;
-  const total = `Refused ${length === COLLECTION_PROBLEMS_MAX ? "at least " : ""}${countOf(length, "row")}. The first:`;
-  if (length > 1) context.warn([...problems.map(escaped), total].join("\n"));
-  throw new UsageError(`${problems[0]} ${NOTHING}`);
+function refuse({ context }: Action, source: string, rows: number, lines: readonly string[]): never {
+  const [first, ...others] = lines.map((line) => `${source}, ${line}`);
+  const total = `Refused ${rows === COLLECTION_PROBLEMS_MAX ? "at least " : ""}${countOf(rows, "row")}. The first:`;
+  if (rows > 1 || others.length > 0) context.warn([...others.map(escaped), total].join("\n"));
+  throw new UsageError(`${first} ${NOTHING}`);
+}
+
+function duplicateOf(first: string, index: string, record: Fields, { indexes }: Action["collection"]): Problem {
+  const fields = indexes.find(({ name }) => name === index)?.by ?? [{ field: "id" }];
+  const values = fields.map(({ field }) => shown(record[field] ?? null)).join(", ");
+  return { kind: `same ${index}`, problem: `has the same ${index} as ${first}: ${values}` };
 }
 
 /** @throws KvError BAD_REQUEST */
@@ -115,14 +127,4 @@ function withId(fields: Fields, derived: string | undefined): PlainRecord {
   if (!("id" in fields) && typeof key === "string" && collectionKeyOf(key))
     throw badRequest("this is a key with its value, and no record: load it with `import`");
   return { id, ...fields };
-}
-
-function refusalOf(check: () => void): string | undefined {
-  try {
-    check();
-    return undefined;
-  } catch (error) {
-    // A transform of the schema may throw anything.
-    return error instanceof KvError ? causeOfRefusal(error) : messageOf(error);
-  }
 }
