@@ -1,12 +1,11 @@
-// Loads the module that `--schema <module>#<export>` names. jiti reads TypeScript on every version
-// of Node.js, with the imports that a bundler allows, and the `paths` of tsconfig.json.
+// Loads the schema that `--schema <module>#<export>` names.
 import { existsSync } from "node:fs";
 import path from "node:path";
-import { createJiti } from "jiti";
 import type { StandardSchema } from "../../../shared/client/values/schema.ts";
 import { asFields } from "../../../shared/json.ts";
 import { UsageError } from "../../../shared/usage-error.ts";
 import { exportedSchema } from "./exports.ts";
+import { importModule } from "./loader.ts";
 
 /** Runs the module. @throws UsageError */
 export async function loadSchema(option: string, collection: string): Promise<StandardSchema> {
@@ -19,10 +18,8 @@ export async function loadSchema(option: string, collection: string): Promise<St
 }
 
 async function exportsOf(file: string): Promise<unknown> {
-  const absolute = path.resolve(file);
   try {
-    // A cache would leave files in the application's folder, perhaps as root.
-    return await createJiti(absolute, { fsCache: false, tsconfigPaths: true }).import(absolute);
+    return await importModule(path.resolve(file));
   } catch (error) {
     const cause = (error instanceof Error ? error.message : String(error)).replace(/\s+/g, " ").trim();
     throw new UsageError(`--schema: ${file} failed to load: ${cause}`);

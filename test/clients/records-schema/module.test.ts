@@ -14,6 +14,7 @@ const withStore = (open: string): string => `${SCHEMA}
   import { open } from "holdfast/embedded";
   export const kv = await ${open};
   export const db = { people: kv.collection("users", { schema: User }) };`;
+const THROWS = 'console.log("running"); throw new Error("SECRET is not set");';
 const FILES = {
   "first.mjs": `${withStore('open("./data")')}
     await db.people.prepare(); await kv.putJson("users::record:1", { id: "1" }); await kv.close();`,
@@ -29,6 +30,17 @@ const FILES = {
     process.env.HOLDFAST_TOKEN = "of-the-module";`,
   "elsewhere.ts": withStore('open(":memory:").then((kv) => kv.prefix("other/"))'),
   "exclusive.ts": withStore('open("./data")'),
+  "next.ts": `import "server-only"; import "./guarded.mjs"; import "./mail"; import "./icon"; ${SCHEMA} <number>1;`,
+  "guarded.mjs": 'import "server-only";',
+  "mail.tsx": 'const props = {}; export const mail = <><p {...props} key="a">hi</p></>;',
+  "icon.jsx": "export const Icon = () => <svg />;",
+  "server/tsconfig.json": '{ "extends": "@tsconfig/node20/tsconfig.json" }',
+  "server/schema.ts": SCHEMA,
+  "mixed.ts": 'import "@/roles"; export * from "@/server/schema";',
+  "bundled.mjs": `__dirname; ${SCHEMA}`,
+  "throws.mjs": THROWS,
+  "throws.cjs": THROWS,
+  "imports-it.ts": 'import "./throws.mjs";',
   "throws.ts": 'throw new Error("SECRET is not set");',
   "exits.ts": "process.exit(0);",
   "hangs.mjs": "await new Promise(() => {});",
@@ -45,6 +57,7 @@ describe.skipIf(!HAS_PACKAGES)("--schema", () => {
   beforeAll(async () => {
     terminal = await Terminal.open();
     fs.symlinkSync(path.join(PACKAGES, "zod"), path.join(terminal.folder, "node_modules/zod"));
+    fs.mkdirSync(path.join(terminal.folder, "server"));
     for (const [name, text] of Object.entries(FILES)) fs.writeFileSync(path.join(terminal.folder, name), text);
     await terminal.run(process.execPath, ["first.mjs"]);
   });
@@ -53,13 +66,20 @@ describe.skipIf(!HAS_PACKAGES)("--schema", () => {
     await terminal[Symbol.asyncDispose]();
   });
 
-  test.for(["typed.ts#User", "common.cjs#User", "default.mjs#default", "noisy.mjs", "elsewhere.ts#db.people"])(
-    "%s gives only its schema",
-    async (option) => {
-      const { code, stdout, stderr } = await get(option);
-      expect([code, stdout], stderr).toEqual([0, '{"id":"1","role":"guest"}\n']);
-    },
-  );
+  test.for([
+    "typed.ts#User",
+    "common.cjs#User",
+    "default.mjs#default",
+    "noisy.mjs",
+    "elsewhere.ts#db.people",
+    "next.ts#User",
+    "server/schema.ts#User",
+    "mixed.ts#User",
+    "bundled.mjs#User",
+  ])("%s gives only its schema", async (option) => {
+    const { code, stdout, stderr } = await get(option);
+    expect([code, stdout], stderr).toEqual([0, '{"id":"1","role":"guest"}\n']);
+  });
 
   test.for([
     ["missing.ts", 2, /there is no file missing.ts/],
@@ -70,6 +90,10 @@ describe.skipIf(!HAS_PACKAGES)("--schema", () => {
     ["exits.ts", 4, /has ended the command/],
   ] as const)("%s is refused", async ([option, code, cause]) => {
     expect(await get(option)).toMatchObject({ code, stdout: "", stderr: expect.stringMatching(cause) as string });
+  });
+
+  test.for(["throws.mjs", "throws.cjs", "imports-it.ts"])("%s fails after one run", async (option) => {
+    expect((await get(option)).stderr).toMatch(/^running\n.*failed to load: SECRET is not set/);
   });
 
   test("Ctrl-C ends the command, although the module handles it", async () => {
