@@ -1,6 +1,7 @@
 // Loads the schema that `--schema <module>#<export>` names.
 import { existsSync } from "node:fs";
 import path from "node:path";
+import { keepWorkersIdle } from "../../../shared/client/adapters/bullmq/idle-workers.ts";
 import type { StandardSchema } from "../../../shared/client/values/schema.ts";
 import { asFields } from "../../../shared/json.ts";
 import { UsageError } from "../../../shared/usage-error.ts";
@@ -14,6 +15,7 @@ export async function loadSchema(option: string, collection: string): Promise<St
     throw new UsageError(`--schema: there is no file ${file}`, {
       hint: "name a module, as in --schema collections.ts#User",
     });
+  keepWorkersIdle();
   return exportedSchema(asFields(await exportsOf(file)), { file, path: name, collection });
 }
 

@@ -15,6 +15,11 @@ const withStore = (open: string): string => `${SCHEMA}
   export const kv = await ${open};
   export const db = { people: kv.collection("users", { schema: User }) };`;
 const THROWS = 'console.log("running"); throw new Error("SECRET is not set");';
+const QUEUE = `${withStore('open("./data", { shared: true })')}
+  import { Queue, setDefaultBackendFactory, Worker } from "bullmq";
+  import { bullmqBackend } from "holdfast/bullmq";
+  setDefaultBackendFactory(bullmqBackend(kv));
+  const mails = new Queue("mails", { connection: {} });`;
 const FILES = {
   "first.mjs": `${withStore('open("./data")')}
     await db.people.prepare(); await kv.putJson("users::record:1", { id: "1" }); await kv.close();`,
@@ -41,6 +46,13 @@ const FILES = {
   "throws.mjs": THROWS,
   "throws.cjs": THROWS,
   "imports-it.ts": 'import "./throws.mjs";',
+  "queue.mjs": `${QUEUE} await mails.add("welcome", {}); await mails.close(); await kv.close();`,
+  "worker.mjs": `${QUEUE}
+    const worker = new Worker("mails", null, { connection: {}, autorun: false });
+    await worker.waitUntilReady();
+    new Worker("mails", async () => {}, { connection: {} });
+    await worker.getNextJob("token", { block: false });
+    console.log(await mails.getJobCounts("waiting"));`,
   "throws.ts": 'throw new Error("SECRET is not set");',
   "exits.ts": "process.exit(0);",
   "hangs.mjs": "await new Promise(() => {});",
@@ -94,6 +106,11 @@ describe.skipIf(!HAS_PACKAGES)("--schema", () => {
 
   test.for(["throws.mjs", "throws.cjs", "imports-it.ts"])("%s fails after one run", async (option) => {
     expect((await get(option)).stderr).toMatch(/^running\n.*failed to load: SECRET is not set/);
+  });
+
+  test("a worker that the module starts takes no job", async () => {
+    await terminal.run(process.execPath, ["queue.mjs"]);
+    expect(await get("worker.mjs")).toMatchObject({ code: 0, stderr: expect.stringContaining("waiting: 1") as string });
   });
 
   test("Ctrl-C ends the command, although the module handles it", async () => {

@@ -10,6 +10,7 @@ import { nextIteration, within } from "../../../process/timers.ts";
 import { onAbort } from "../../waits/abort.ts";
 import { CallOrder } from "./call-order.ts";
 import { Listener } from "./events.ts";
+import { areWorkersIdle } from "./idle-workers.ts";
 import { nextClaimAt } from "./operations/claim-and-finish.ts";
 import { resumeFlows } from "./operations/flow-steps.ts";
 import { scrub } from "./operations/scrub.ts";
@@ -158,6 +159,7 @@ export abstract class BackendLifecycle extends EventEmitter {
   }
 
   async moveStalledJobsToWait(): Promise<string[]> {
+    if (areWorkersIdle()) return [];
     const { stalledInterval = 30_000, maxStalledCount = 1 } = this.#options;
     try {
       const recovered = await recoverStalled(this.queue, stalledInterval, maxStalledCount);
@@ -189,7 +191,7 @@ export abstract class BackendLifecycle extends EventEmitter {
     // The clock may be set back meanwhile.
     const deadlineAtMs = monotonicMs() + seconds * 1_000;
     while (!signal.aborted && this.#isReady) {
-      const nextAtMs = await nextClaimAt(this.queue);
+      const nextAtMs = areWorkersIdle() ? Infinity : await nextClaimAt(this.queue);
       const nowMs = this.queue.clock.nowMs();
       if (nextAtMs <= nowMs) return { member: "0", score: 0 };
       const leftMs = Math.min(endAtMs - nowMs, deadlineAtMs - monotonicMs());

@@ -18,6 +18,7 @@ import {
 import { removeHolder } from "./operations/deduplication.ts";
 import { publish, trimEvents } from "./events.ts";
 import { Deliveries } from "./deliveries.ts";
+import { areWorkersIdle } from "./idle-workers.ts";
 import { applyMethodOrder } from "./method-order.ts";
 import { finishAndClaim, leaveAndClaim } from "./operations/fetch-next.ts";
 import { promoteBacklog } from "./operations/promote.ts";
@@ -184,6 +185,7 @@ export class BullmqBackend extends BackendQueries {
   // Processing jobs
 
   async moveToActive(token: string, name?: string): Promise<unknown[]> {
+    if (areWorkersIdle()) return [null, 0, 0, 0];
     try {
       await this.readyToClaim();
       return await this.#toNext(await claimNext(this.queue, this.#claimer(token, name)));
