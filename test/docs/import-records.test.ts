@@ -4,7 +4,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
 import { HAS_PACKAGES, PACKAGES } from "../clients/packages.ts";
-import { examplesOf, programOf, ROOT, Terminal } from "./terminal.ts";
+import { examplesOf, ROOT, Terminal } from "./terminal.ts";
 
 const PAGE = "docs/import-records.md";
 const HAS_SQLITE = spawnSync("sqlite3", ["--version"]).error === undefined;
@@ -33,12 +33,27 @@ const found = ["ann", "bob", "cy"].map((name) => users.find("email", { email: na
 console.log(JSON.stringify([await Promise.all(found), await users.check()]));
 await kv.close();`;
 
+const [SCHEMAS = "", START = "", SCRIPT = ""] = examplesOf(PAGE)
+  .filter(({ language }) => language === "ts")
+  .map(({ text }) => text.replace("./schemas.ts", "./schemas.mjs")); // Node.js 20 runs no TypeScript
+
+/** Writes the page's files, and runs the application's start with these lines. */
+function runApplication(terminal: Terminal, lines: string): Promise<string> {
+  const files = { "schemas.ts": SCHEMAS, "schemas.mjs": SCHEMAS, "app.mjs": START + lines };
+  for (const [name, text] of Object.entries(files)) fs.writeFileSync(path.join(terminal.folder, name), text);
+  return terminal.run(process.execPath, ["app.mjs"]);
+}
+
+async function openProject(): Promise<Terminal> {
+  const terminal = await Terminal.open();
+  for (const folder of [path.join(PACKAGES, "zod"), path.join(ROOT, "node_modules/csv-parse")])
+    fs.symlinkSync(folder, path.join(terminal.folder, "node_modules", path.basename(folder)));
+  return terminal;
+}
+
 test.skipIf(!HAS_PACKAGES || !HAS_SQLITE).for(["csv", "json"])("SQLite moves as %s", async (format) => {
-  await using terminal = await Terminal.open();
-  const inFolder = (name: string): string => path.join(terminal.folder, name);
-  fs.symlinkSync(path.join(PACKAGES, "zod"), inFolder("node_modules/zod"));
-  fs.writeFileSync(inFolder("collections.ts"), programOf(PAGE).text);
-  fs.writeFileSync(inFolder("app.mjs"), programOf(PAGE).text + APPLICATION);
+  await using terminal = await openProject();
+  await runApplication(terminal, "await kv.close();");
   await terminal.run("sqlite3", ["app.db", TABLE]);
   const asCsv = examplesOf(PAGE).find(({ language }) => language === "sh")?.text ?? "";
   const [dump = ""] = /sqlite3 -json[^`]+/.exec(fs.readFileSync(path.join(ROOT, PAGE), "utf8")) ?? [];
@@ -46,5 +61,16 @@ test.skipIf(!HAS_PACKAGES || !HAS_SQLITE).for(["csv", "json"])("SQLite moves as 
   expect(await terminal.shell(`export TZ=America/Denver\n${script}`)).toBe(
     `Imported 3 records from users.${format}.\nChecked 3 records, and found 0 problems.\n`,
   );
-  expect(JSON.parse(await terminal.run(process.execPath, ["app.mjs"]))).toEqual([RECORDS, []]);
+  expect(JSON.parse(await runApplication(terminal, APPLICATION))).toEqual([RECORDS, []]);
+});
+
+test.skipIf(!HAS_PACKAGES)("the script loads any other file", async () => {
+  await using terminal = await openProject();
+  fs.writeFileSync(
+    path.join(terminal.folder, "membres.txt"),
+    "numero|courriel|actif\né|Ann@example.org|OUI\n",
+    "latin1",
+  );
+  const [found] = JSON.parse(await runApplication(terminal, SCRIPT + APPLICATION)) as unknown[][];
+  expect(found?.[0]).toMatchObject({ id: "é", email: "ann@example.org", active: true });
 });

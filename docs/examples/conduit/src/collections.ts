@@ -6,12 +6,19 @@ const id = z.string();
 const text = z.string();
 const times = { createdAt: z.coerce.date(), updatedAt: z.coerce.date() };
 
-const User = z.object({ id, email: text, username: text, hash: text, bio: text.nullable(), image: text.nullable() });
+export const User = z.object({
+  id,
+  email: text,
+  username: text,
+  hash: text,
+  bio: text.nullable(),
+  image: text.nullable(),
+});
 const Content = z.object({ title: text, description: text, body: text, tagList: z.array(text) });
-const Article = Content.extend({ id, slug: text, author: id, ...times });
-const Comment = z.object({ id, article: id, author: id, body: text, ...times });
-const Follow = z.object({ id, user: id, author: id });
-const Favorite = z.object({ id, user: id, article: id });
+export const Article = Content.extend({ id, slug: text, author: id, ...times });
+export const Comment = z.object({ id, article: id, author: id, body: text, ...times });
+export const Follow = z.object({ id, user: id, author: id });
+export const Favorite = z.object({ id, user: id, article: id });
 
 export type User = z.infer<typeof User>;
 export type Article = z.infer<typeof Article>;
