@@ -38,7 +38,11 @@ interface BrokenRow {
   readonly problem: string;
 }
 
-export function tableIn(whole: string, names: FieldNames, { remarks, onParsed }: ReadOptions): Table | BrokenRow {
+export function tableIn(
+  whole: string,
+  names: FieldNames,
+  { remarks, onParsed, checkHeap }: ReadOptions,
+): Table | BrokenRow {
   const [preamble = "", named] = PREAMBLE.exec(whole) ?? [];
   const text = whole.slice(preamble.length);
   const header = headerIn(text.slice(0, SEARCHED_CHARS), named === undefined ? SEPARATORS : [named], names);
@@ -49,6 +53,7 @@ export function tableIn(whole: string, names: FieldNames, { remarks, onParsed }:
   const broken = eachRow(text, { delimiter: separator, ...padding }, (row, raw) => {
     if (row.number < header.number) return remarks.assume("rows above the header are skipped", `row ${row.number}`);
     onParsed(rows.length);
+    checkHeap(rows.length);
     const mayHaveEmptyText = !header.isQuoted && raw.includes('""') && row.cells.includes("");
     rows.push(mayHaveEmptyText ? { ...row, emptyTexts: emptyTextsIn(raw, separator) } : row);
   });

@@ -1,19 +1,27 @@
 // Finds the objects of a JSON file: in an array, in NDJSON, indented as jq prints them, or in a
 // list that one object wraps.
 import { KvError } from "../../../shared/errors.ts";
-import { asFields, type Fields, jsonIn } from "../../../shared/json.ts";
+import { asFields, type Fields } from "../../../shared/json.ts";
 import { shellWord } from "../../../shared/text.ts";
 import { typeOf } from "../json-types.ts";
-import { parseJson } from "../typed-json.ts";
+import { isOneObject, parseInPieces } from "./json-pieces.ts";
 import type { FieldNames } from "./names.ts";
 import { shown } from "./remarks.ts";
 import type { ReadOptions, Row } from "./rows.ts";
 
 export function* documentsIn(text: string, names: FieldNames, options: ReadOptions): Generator<Row> {
+  const parsed = (place: string, json: string, rowsOf: (value: unknown) => Iterable<Row>): Iterable<Row> => {
+    try {
+      return rowsOf(parseInPieces(json, options.checkHeap));
+    } catch (error) {
+      if (!(error instanceof KvError)) throw error;
+      return [{ place, problem: error.message }];
+    }
+  };
   if (text.trimStart().startsWith("[")) return yield* parsed("the array", text, (all) => listRows(all as unknown[]));
-  if (jsonIn(text) !== undefined) {
+  if (isOneObject(text)) {
     const place = `line ${text.slice(0, text.indexOf("{")).split(/\r\n?|\n/).length}`;
-    return yield* parsed(place, text, (only) => unwrapped(place, only as Fields, names, options));
+    return yield* parsed(place, text.trim(), (only) => unwrapped(place, only as Fields, names, options));
   }
   for (const [line, json] of objectTexts(text)) {
     const place = `line ${line}`;
@@ -64,15 +72,6 @@ function toTake(key: string): string {
 
 function* listRows(list: readonly unknown[]): Generator<Row> {
   for (const [at, json] of list.entries()) yield rowOf(`record ${at + 1}`, json);
-}
-
-function parsed(place: string, text: string, rowsOf: (json: unknown) => Iterable<Row>): Iterable<Row> {
-  try {
-    return rowsOf(parseJson(text));
-  } catch (error) {
-    if (!(error instanceof KvError)) throw error;
-    return [{ place, problem: error.message }];
-  }
 }
 
 function rowOf(place: string, json: unknown): Row {

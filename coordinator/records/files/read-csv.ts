@@ -60,10 +60,16 @@ function headerProblem(
 
 /** The one that the file's numbers prove. Without any, only commas between cells imply a point. */
 function decimalMarkOf(columns: readonly Column[], table: Table): DecimalMark | undefined {
-  const numbers = columns.flatMap(({ field }, at) => (field?.types.has("number") ? cellsAt(table, at) : []));
-  const [mark, other] = new Set(numbers.flatMap((cell) => markIn(cell) ?? []));
+  const marks = new Set<DecimalMark | undefined>();
+  let hasComma = false;
+  for (const [at, { field }] of columns.entries())
+    for (const cell of field?.types.has("number") ? cellsAt(table, at) : []) {
+      marks.add(markIn(cell));
+      hasComma ||= cell.includes(",");
+    }
+  const [mark, other] = [...marks].filter(Boolean);
   if (mark !== undefined) return other === undefined ? mark : undefined;
-  return table.separator === "," && !numbers.some((cell) => cell.includes(",")) ? "." : undefined;
+  return table.separator === "," && !hasComma ? "." : undefined;
 }
 
 function rowOf(row: Cells, columns: readonly Column[], mark: DecimalMark | undefined, options: ReadOptions): Row {

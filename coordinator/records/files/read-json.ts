@@ -27,6 +27,7 @@ export async function jsonRows(text: string, options: ReadOptions): Promise<Iter
   let problems = 0;
   for (const row of documentsIn(text, names, options)) {
     options.onParsed(rows.push(row));
+    options.checkHeap(rows.length);
     if ("fields" in row)
       for (const [key, value] of Object.entries(row.fields))
         given.set(key, (given.get(key) ?? new Set()).add(typeOf(value)));
@@ -35,8 +36,10 @@ export async function jsonRows(text: string, options: ReadOptions): Promise<Iter
   const meanings = names.match([...given.keys()]);
   const kept: TypesByName = (await options.findStored?.(changeable(given, meanings, options))) ?? new Map();
   for (const key of kept.keys()) meanings.set(key, key);
-  for (const [at, row] of rows.entries())
+  for (const [at, row] of rows.entries()) {
     if ("fields" in row) rows[at] = { place: row.place, fields: plainFields(row.fields, meanings, names, options) };
+    options.checkHeap(rows.length);
+  }
   return typedRows(rows, new Set(["id", ...meanings.values()]), kept, options);
 }
 

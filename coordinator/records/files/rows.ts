@@ -48,4 +48,6 @@ export interface ReadOptions {
   readonly remarks: Remarks;
   /** Gets the number of rows that are parsed so far. It may throw. */
   readonly onParsed: (rows: number) => void;
+  /** Throws unless the heap has room, also for the pointers to so many more rows. */
+  readonly checkHeap: (rows: number) => void;
 }

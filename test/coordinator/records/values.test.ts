@@ -4,11 +4,13 @@ import picocolors from "picocolors";
 import { expect, test } from "vitest";
 import { cellOf, readCell, textIn } from "../../../coordinator/records/files/cells.ts";
 import { columnOf } from "../../../coordinator/records/files/columns.ts";
+import { isOneObject, parseInPieces } from "../../../coordinator/records/files/json-pieces.ts";
 import { Shape } from "../../../coordinator/records/files/shape.ts";
 import { changeText, riskyChanges } from "../../../coordinator/records/json-types.ts";
 import { collectionKeyOf } from "../../../coordinator/records/keys.ts";
 import { recordTable } from "../../../coordinator/shell/io/records/table.ts";
 import { entriesOf, recordKey, scopeOf } from "../../../shared/client/collections/model/format.ts";
+import { jsonIn } from "../../../shared/json.ts";
 
 const textOf = (...units: string[]) => fc.string({ unit: fc.constantFrom(...units) });
 const DATE = "2030-01-02T00:00:00.000Z";
@@ -82,6 +84,25 @@ test.for<[string, string[], string | RegExp]>([
   types.learn({ a: DATE });
   const reading = readCell(cell, columnOf("a", [cell, ...others], { types }), undefined);
   expect("value" in reading ? reading.value : reading.problem).toMatch(expected);
+});
+
+test("large JSON in pieces is what JSON.parse makes of it, also after damage", () => {
+  const tricky = textOf("a", '"', "\\", ",", ":", "[", "]", "{", "}");
+  const value = fc.oneof(tricky, fc.jsonValue({ maxDepth: 2 }));
+  const list = fc.array(value, { maxLength: 3 });
+  const documents = fc.oneof(list, fc.dictionary(fc.oneof(tricky, fc.constant("__proto__")), fc.oneof(list, value)));
+  const property = fc.property(documents, fc.nat(), fc.nat(1), tricky, (document, place, cut, added) => {
+    const json = JSON.stringify(document, null, 1);
+    const at = 1 + (place % json.length);
+    for (const small of [json, json.slice(0, at) + added + json.slice(at + cut)]) {
+      const text = small.replace(/\n ?[\]}]/g, (end) => " ".repeat(70_000) + end);
+      const parse = (): unknown => parseInPieces(text, () => {});
+      const expected = jsonIn(text);
+      if (expected === undefined) expect(parse).toThrow("not valid JSON");
+      else expect([JSON.stringify(parse()), isOneObject(text)]).toEqual([JSON.stringify(expected), text[0] === "{"]);
+    }
+  });
+  fc.assert(property, { numRuns: 200 });
 });
 
 test("no text becomes a formula, whatever separator the spreadsheet expects", () => {

@@ -20,19 +20,16 @@ import type { PlainRecord } from "../../../records/stored-collection.ts";
 import { UsageError } from "../../failure.ts";
 import { countOf, escaped } from "../../text.ts";
 import type { Action } from "./action.ts";
-import { NOTHING, readText, tooLarge } from "./import-text.ts";
+import { Heap } from "./heap.ts";
+import { checkRoom, NOTHING, readText, tooLarge } from "./import-text.ts";
+import { PlannedRows } from "./planned-rows.ts";
 import { findTypes, learnShape } from "./sample.ts";
 
-export interface PlannedRow {
-  readonly place: string;
-  /** It already has its id, so a repeated insert cannot double it. */
-  readonly record: PlainRecord;
-  /** What the schema has got, if there is one. */
-  readonly given: PlainRecord;
-}
+/** An array or a Map grows in one piece. These are the bytes of that, for each row or key in it. */
+const GROWTH_BYTES = { row: 24, key: 56 };
 
 export interface ImportPlan {
-  readonly rows: readonly PlannedRow[];
+  readonly rows: PlannedRows;
   readonly withoutId: number;
   /** Whether it has warned of something that may be a mistake. */
   readonly hasDoubts: boolean;
@@ -42,10 +39,11 @@ export interface ImportPlan {
 export async function planImport(action: Action, source: string): Promise<ImportPlan> {
   const { context, collection } = action;
   const remarks = new Remarks();
-  const text = await readText(action, source, remarks);
+  const heap = new Heap();
+  const text = await readText(action, source, remarks, heap);
   const types = await fieldTypes(action, isJson(text));
   const bytesMax = await context.valueBytesMax();
-  const plan = { rows: [] as PlannedRow[], withoutId: 0 };
+  const plan = { rows: new PlannedRows(), withoutId: 0 };
   const placesByKey = new Map<string, string>();
   const add = (place: string, fields: Fields): Problem[] => {
     const derived = collection.schema && !("id" in fields) ? derivedId(collection.schema, fields) : undefined;
@@ -61,7 +59,7 @@ export async function planImport(action: Action, source: string): Promise<Import
     for (const [doubt, example] of changesBySchema(fields, record)) remarks.doubt(doubt, place, example);
     for (const doubt of types.doubtsAbout(record, given)) remarks.doubt(doubt, place);
     if (fields["id"] === undefined && derived === undefined) plan.withoutId++;
-    plan.rows.push({ place, record, given });
+    plan.rows.add({ place, record, given: collection.schema && given });
     return [];
   };
   const onParsed = (rows: number): void => {
@@ -75,6 +73,7 @@ export async function planImport(action: Action, source: string): Promise<Import
     findStored: types instanceof Shape ? (wanted) => findTypes(action, wanted) : undefined,
     remarks,
     onParsed,
+    checkHeap: (rows) => checkRoom(heap, source, rows * GROWTH_BYTES.row),
   };
   const refused = new RefusedRows();
   for (const row of isJson(text) ? await jsonRows(text, options) : csvRows(text, options)) {
@@ -84,6 +83,7 @@ export async function planImport(action: Action, source: string): Promise<Import
       refused.add(row.place, problemsOf(error, collection.schema, "fields" in row ? row.fields : {}));
     }
     if (refused.count === COLLECTION_PROBLEMS_MAX) break;
+    checkRoom(heap, source, placesByKey.size * GROWTH_BYTES.key);
     context.progress(`import: checked ${countOf(plan.rows.length, "record")}`);
   }
   printRemarks(action, source, remarks);

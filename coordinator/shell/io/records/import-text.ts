@@ -1,16 +1,20 @@
 // Reads the whole file of an import into memory, as text.
+import { isAscii } from "node:buffer";
 import { RECORDS_IMPORT_BYTES_MAX } from "../../../../shared/limits.ts";
 import { type Remarks, shown } from "../../../records/files/remarks.ts";
 import { throwIfCancelled, UsageError } from "../../failure.ts";
 import { wholeText } from "../../import/decode-lines.ts";
 import { sizeText } from "../../text.ts";
 import type { Action } from "./action.ts";
+import type { Heap } from "./heap.ts";
 
 export const NOTHING = "(nothing was stored)";
 
 /** @param source What messages call the file. @throws UsageError */
-export async function readText(action: Action, source: string, remarks: Remarks): Promise<string> {
-  const { text, isGuess } = await wholeText(await readBytes(action, source)).catch((error: unknown) => {
+export async function readText(action: Action, source: string, remarks: Remarks, heap: Heap): Promise<string> {
+  const bytes = await readBytes(action, source);
+  if (!heap.hasRoom(2 * bytes.length)) checkRoom(heap, source, heapBytesOf(bytes));
+  const { text, isGuess } = await wholeText(bytes).catch((error: unknown) => {
     if (!(error instanceof UsageError)) throw error;
     const hint = error.hint.replace(/import -$/, `records ${action.collection.name} $&`);
     throw new UsageError(`${source}${error.message} ${NOTHING}`, { hint });
@@ -34,6 +38,18 @@ async function readBytes({ context, words: [file = ""] }: Action, source: string
   return Buffer.concat(chunks);
 }
 
+/** What the text will take at least. One character beyond Latin-1 makes all take two bytes. */
+function heapBytesOf(bytes: Uint8Array): number {
+  if (isAscii(bytes)) return bytes.length;
+  if ((bytes[0] ?? 0) >= 0xfe) return bytes.length / 2; // UTF-16
+  let [characters, width] = [0, 1];
+  for (const byte of bytes) {
+    if (byte < 0x80 || byte >= 0xc0) characters += byte >= 0xf0 ? 2 : 1;
+    if (byte >= 0xc4) width = 2;
+  }
+  return characters * width;
+}
+
 /** Other code pages have the same bytes, so only the user can tell. They differ most in letters. */
 function showGuess(text: string, remarks: Remarks): void {
   const { index = 0 } = /[À-ÿ]/.exec(text) ?? /\P{ASCII}/u.exec(text) ?? {};
@@ -45,4 +61,13 @@ function showGuess(text: string, remarks: Remarks): void {
 
 export function tooLarge(source: string, limit: string): UsageError {
   return new UsageError(`${source} has more than ${limit} ${NOTHING}`, { hint: "split it" });
+}
+
+/** @throws UsageError */
+export function checkRoom(heap: Heap, source: string, bytes: number): void {
+  if (heap.hasRoom(bytes)) return;
+  const mebibytes = Math.round(heap.bytesMax / 2 ** 20);
+  throw new UsageError(`${source} is too large to check in Node.js's heap of ${mebibytes} MiB ${NOTHING}`, {
+    hint: `split it, or raise the heap, as with NODE_OPTIONS=--max-old-space-size=${2 * mebibytes}`,
+  });
 }

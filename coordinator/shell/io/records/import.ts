@@ -9,12 +9,10 @@ import type { Reply } from "../../command.ts";
 import { throwIfCancelled } from "../../failure.ts";
 import { countOf, escaped, safeText } from "../../text.ts";
 import type { Action } from "./action.ts";
-import { type ImportPlan, planImport, type PlannedRow } from "./import-plan.ts";
+import { type ImportPlan, planImport } from "./import-plan.ts";
+import type { PlannedRow } from "./planned-rows.ts";
 import { noteMissingSchema } from "./schema.ts";
 import { mentionTenants } from "./tenants.ts";
-
-/** After an interruption, the outcome of this many rows is unknown. */
-const BATCH_ROWS = 1_000;
 
 interface Totals {
   imported: number;
@@ -29,13 +27,14 @@ export async function importRecords(action: Action): Promise<Reply> {
   const plan = await planImport(action, source);
   await warnFirst(action, plan);
   const totals: Totals = { imported: 0, unchanged: 0, duplicates: [] };
-  for (let start = 0; start < plan.rows.length; start += BATCH_ROWS) {
-    const batch = plan.rows.slice(start, start + BATCH_ROWS);
+  let done = 0;
+  for (const batch of plan.rows.takeBatches()) {
     const report = { text: interruptedText(plan, batch, totals), json: { imported: totals.imported } };
     context.reached({ writes: true, isBegun: true, report });
     throwIfCancelled(context);
     await storeBatch(action, source, batch, totals);
-    context.progress(`import: ${start + batch.length} of ${countOf(plan.rows.length, "record")}`);
+    done += batch.length;
+    context.progress(`import: ${done} of ${countOf(plan.rows.length, "record")}`);
   }
   const { imported, unchanged, duplicates } = totals;
   const lines = [
