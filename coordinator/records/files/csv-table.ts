@@ -31,7 +31,18 @@ interface Header extends Cells {
   readonly separator: string;
   readonly score: number;
   readonly isQuoted: boolean;
+  readonly start: Start;
+  /** The numbers of the title rows. */
+  readonly above: readonly number[];
 }
+
+/** What precedes a row. */
+interface Start {
+  readonly rows: number;
+  readonly bytes: number;
+}
+
+const TOP: Start = { rows: 0, bytes: 0 };
 
 interface BrokenRow {
   readonly place: string;
@@ -50,8 +61,9 @@ export function tableIn(
   const padding = paddingOf(header);
   if (padding.ltrim) remarks.assume("spaces beside separators are dropped, as in the header", `row ${header.number}`);
   const rows: Cells[] = [];
-  const broken = eachRow(text, { delimiter: separator, ...padding }, (row, raw) => {
-    if (row.number < header.number) return remarks.assume("rows above the header are skipped", `row ${row.number}`);
+  for (const number of header.above) remarks.assume("rows above the header are skipped", `row ${number}`);
+  // The parser builds an error for each row that differs in width from its first, which is slow.
+  const broken = eachRow(text, header.start, { delimiter: separator, ...padding }, (row, raw) => {
     onParsed(rows.length);
     checkHeap(rows.length);
     const mayHaveEmptyText = !header.isQuoted && raw.includes('""') && row.cells.includes("");
@@ -61,19 +73,28 @@ export function tableIn(
   return broken && (header.score > 0 || rows.length === 0) ? broken : { separator, hasHeader: header.score > 0, rows };
 }
 
-function headerIn(start: string, separators: readonly string[], names: FieldNames): Header {
-  let best: Header = { number: 0, cells: [], separator: separators[0] ?? ",", score: 0, isQuoted: false };
+function headerIn(text: string, separators: readonly string[], names: FieldNames): Header {
+  let best: Header = {
+    number: 0,
+    cells: [],
+    separator: separators[0] ?? ",",
+    score: 0,
+    isQuoted: false,
+    start: TOP,
+    above: [],
+  };
   for (const separator of separators) {
-    let above = 0;
-    eachRow(start, { delimiter: separator, relax_quotes: true }, (row, raw) => {
-      if (above++ > RECORDS_TITLE_ROWS_MAX) return;
+    const above: number[] = [];
+    eachRow(text, TOP, { delimiter: separator, relax_quotes: true }, (row, raw, start) => {
+      if (above.length > RECORDS_TITLE_ROWS_MAX) return;
       // After a space, quotes are still part of the cell.
       const titles = row.cells.map((cell) => textIn(cell.replace(/^ +"(.*)" *$/, "$1")));
       // A close match counts twice, so that a title such as "Name:" loses to a header.
       const close = new Set(titles.flatMap((title) => names.find(title) ?? [])).size;
       const score = close + new Set(names.match(titles).values()).size;
       if (score > best.score || (score === best.score && row.number < best.number))
-        best = { ...row, separator, score, isQuoted: /"\w+"/.test(raw) };
+        best = { ...row, separator, score, isQuoted: /"\w+"/.test(raw), start, above: [...above] };
+      above.push(row.number);
     });
   }
   return best;
@@ -91,21 +112,28 @@ function emptyTextsIn(raw: string, separator: string): number[] {
 }
 
 /** Visits the rows that are not empty, up to the first that is no CSV. */
-function eachRow(text: string, options: Options, visit: (row: Cells, raw: string) => void): BrokenRow | undefined {
-  let number = 0;
-  const onRecord = (parsed: unknown): null => {
+function eachRow(
+  text: string,
+  from: Start,
+  options: Options,
+  visit: (row: Cells, raw: string, start: Start) => void,
+): BrokenRow | undefined {
+  let start = from;
+  const onRecord = (parsed: unknown, { bytes }: { readonly bytes: number }): null => {
     const { record: cells, raw } = parsed as { readonly record: string[]; readonly raw: string };
-    number++;
-    if (cells.some((cell) => cell.trim() !== "")) visit({ number, cells }, raw);
+    const number = start.rows + 1;
+    if (cells.some((cell) => cell.trim() !== "")) visit({ number, cells }, raw, start);
+    start = { rows: number, bytes: from.bytes + bytes };
     return null;
   };
   try {
     const lineEnds = ["\r\n", "\n", "\r"];
-    parse(text, { ...options, record_delimiter: lineEnds, relax_column_count: true, raw: true, on_record: onRecord });
+    const rest = Buffer.from(text).subarray(from.bytes);
+    parse(rest, { ...options, record_delimiter: lineEnds, relax_column_count: true, raw: true, on_record: onRecord });
     return undefined;
   } catch (error) {
     if (!(error instanceof CsvError)) throw error;
     const what = error.code === "CSV_QUOTE_NOT_CLOSED" ? "a quote is never closed" : "a quote is within a cell";
-    return { place: `row ${number + 1}`, problem: `${what}: put the cell in quotes, and double each quote in it` };
+    return { place: `row ${start.rows + 1}`, problem: `${what}: put the cell in quotes, and double each quote in it` };
   }
 }

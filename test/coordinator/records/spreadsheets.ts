@@ -83,7 +83,7 @@ const HABITS = fc.record({
   locale: fc.constantFrom(...LOCALES),
   encoding: fc.constantFrom(...(Object.keys(ENCODINGS) as (keyof typeof ENCODINGS)[])),
   times: fc.constantFrom(...(Object.keys(TIMES) as (keyof typeof TIMES)[])),
-  title: fc.constantFrom([], [], ["Our users, by age; all of them"], ["Name", "Users"]),
+  title: fc.constantFrom([], [], ["Our users, by age; all of them"], ["Name", "Users"], ["5€ a café"]),
   lineEnd: fc.constantFrom("\n", "\r\n", "\r"),
   columns: fc.shuffledSubarray([...NAMES, "" as const, "" as const], { minLength: NAMES.length + 2 }),
   /** Before the header, and before each row. */
