@@ -27,8 +27,11 @@ const FOLDER = /^(?:[^:~]*:definition~|[^:~]*:[^:~]*:(?=record:|\w+\.\d+:)|[^:~/
 const FEEDS = new WeakMap<object, Map<string, CutFeed>>();
 
 /** Also for the prefix of a scan. A client whose own prefix has a `~` sees only one partition. */
-export function folderOf({ prefix }: ClientInternals, key: string): string {
-  return prefix.includes("~") ? "" : (FOLDER.exec(key)?.[0] ?? key);
+export function folderOf({ finder, prefix }: ClientInternals, key: string): string {
+  if (prefix.includes("~")) return "";
+  // An application may only watch within its prefix, which its keys may spell out.
+  const lengthMin = (finder.grant?.prefix.length ?? 0) - prefix.length;
+  return key.slice(0, Math.max(lengthMin, FOLDER.exec(key)?.[0].length ?? 0));
 }
 
 /** A key is followed under the name of its partition, if it has one. */

@@ -179,6 +179,16 @@ describe("on open", () => {
   });
 });
 
+test("an application that adds a prefix of several segments itself can watch", async () => {
+  const cluster = await TeamCluster.start(["A"]);
+  onTestFinished(() => cluster.close());
+  const kv = await cluster.connect(await cluster.addApp("news", "team:news:"));
+  const results = kv.watchQuery((tx) => textOf(tx, "team:news:key"));
+  await results.next();
+  await kv.put("team:news:key", "new");
+  expect((await results.next()).value).toBe("new");
+});
+
 test("read-only tokens can watch, and a revoked one ends the loop", async () => {
   const cluster = await TeamCluster.start(["A"]);
   onTestFinished(() => cluster.close());
