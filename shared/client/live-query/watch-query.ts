@@ -21,6 +21,7 @@ import { checkNames, type CommitOptions, kindOf, NO_OPTIONS } from "../values/op
 import { onAbort } from "../waits/abort.ts";
 import { closable } from "../waits/closable.ts";
 import { backoffMs, type Deadline, hasExpired, pause, waitFor } from "../waits/deadline.ts";
+import { WriteTracker } from "../warnings/forgotten-tx.ts";
 import { digestOfPlainData } from "./plain-data.ts";
 import { type Outcome, ReadCopy, type VoidRun } from "./read-copy.ts";
 import type { RunReads } from "./run-reads.ts";
@@ -75,7 +76,8 @@ class LiveQuery<Result> {
   constructor(client: Client, internals: ClientInternals, work: Work<Result>, signal: AbortSignal | undefined) {
     this.#client = client;
     this.#internals = internals;
-    this.#work = work;
+    const tracker = new WriteTracker(internals.finder, internals.prefix, true);
+    this.#work = (tx) => tracker.track(tx, work);
     this.#copy = new ReadCopy(client, internals, this.#closing.signal, () => this.#wake());
     this.#firstDeadline = new CallDeadline(internals.finder.takeover, { timeoutMs: internals.explicitTimeoutMs });
     this.#unsubscribeAbort = onAbort(signal, () => this.close());

@@ -6,6 +6,7 @@ import { ATOMIC_CHECKED_KEYS_MAX, LIVE_QUERY_BYTES_MAX } from "../../../../share
 import { READER, TeamCluster } from "../../../applications/team-cluster.ts";
 import { soon } from "../../../support/polling.ts";
 import { toArray } from "../../../support/to-array.ts";
+import { useWarnings, warned } from "../collections/warned.ts";
 import { numbers, STORES, useStore } from "../transactions/stores.ts";
 
 interface Ticket {
@@ -69,6 +70,29 @@ describe.each(STORES)("on %s", (kind) => {
     };
     await Promise.all(accounts.slice(1).map(transfer));
     expect(new Set(seen.results.map((balances) => balances.reduce((sum, one) => sum + one)))).toEqual(new Set([600]));
+  });
+});
+
+describe("a read without tx", () => {
+  const client = useStore("open");
+  useWarnings();
+
+  test("warns, and one with tx or beside the function does not", async () => {
+    // Older versions track only the first functions of a process, and this one runs many files.
+    const versions = { ...process.versions, node: "24.0.0" };
+    vi.spyOn(process, "versions", "get").mockReturnValue(versions);
+    const kv = client();
+    const tickets = kv.collection("tickets", { schema });
+    await tickets.prepare();
+    const firstResult = async (query: (tx: Transaction) => unknown): Promise<void> => {
+      for await (const _ of kv.watchQuery(query)) return void (await kv.get("in the loop"));
+    };
+    await firstResult((tx) => Promise.all([tx.get("key"), tickets.get("1", { tx })]));
+    expect(warned()).toEqual([]);
+    for (const read of [() => kv.get("key"), () => tickets.get("1")]) {
+      await firstResult(read);
+      expect(warned()).toEqual(["READ_WITHOUT_TX"]);
+    }
   });
 });
 
