@@ -3,14 +3,12 @@ import { describe, expect, test } from "vitest";
 import { KvError } from "../../../shared/errors.ts";
 import { untracked } from "../../../shared/client/warnings/forgotten-tx.ts";
 import { ANY, kv, otherClient } from "../../shared/client/collections/users.ts";
-import { simulateSlots } from "../../simulation/mutants/switches.ts";
 import { toArray } from "../../support/to-array.ts";
 import { HAS_PACKAGES } from "../packages.ts";
 import { Application, credentials, fill, PASSWORD, type Visitor, whereOf } from "./application.ts";
 import { beforeCommits, useAuthStore } from "./store.ts";
 
-simulateSlots(); // a large delete could change all of 64 slots, and T12 needs another one
-useAuthStore();
+useAuthStore(4_096); // a large delete could change all of 64 slots, and T12 needs another one
 
 async function busyUser(app: Application, sessions: number): Promise<Visitor> {
   const ann = await app.signUp("ann");

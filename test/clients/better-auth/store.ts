@@ -5,8 +5,8 @@ import { kv, useStore } from "../../shared/client/collections/users.ts";
 import { useWarnings, warned } from "../../shared/client/collections/warned.ts";
 import { simulateSlots } from "../../simulation/mutants/switches.ts";
 
-export function useAuthStore(): void {
-  simulateSlots(64);
+export function useAuthStore(slots = 64): void {
+  simulateSlots(slots);
   useStore();
   useWarnings();
   afterEach(() => expect(warned()).toEqual([]));
