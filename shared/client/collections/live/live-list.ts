@@ -104,6 +104,7 @@ class LiveList implements Subscriber {
   wake(): void {
     this.#isStale = true;
     this.#onWake?.();
+    this.#onWake = undefined; // Node.js takes microseconds to report a second resolve
   }
 
   /** @param error What the loop throws. */
