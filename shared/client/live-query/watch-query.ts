@@ -6,7 +6,7 @@
 import { badRequest, KvError, withOutcome } from "../../errors.ts";
 import { LIVE_LIST_PAUSE_MS, LIVE_LIST_READS_MAX, LIVE_QUERY_VOID_MS_MAX } from "../../limits.ts";
 import { monotonicMs } from "../../process/clock.ts";
-import { nextIteration } from "../../process/timers.ts";
+import { nextIteration, sleep } from "../../process/timers.ts";
 import type { Client } from "../collections/store/client.ts";
 import { inQueue } from "../collections/store/turns.ts";
 import { TransactionView } from "../collections/store/views.ts";
@@ -29,8 +29,8 @@ import type { RunReads } from "./run-reads.ts";
 /** For runs that fetch everything. A new viewer does not wait for all that a failover has woken. */
 const FIRST_RUNS = { name: "first runs", runningMax: LIVE_LIST_READS_MAX };
 const LATER_RUNS = { name: "later runs", runningMax: LIVE_LIST_READS_MAX };
-/** A run may wait for nothing, so only one begins in each iteration of the event loop. */
 const STARTS = { name: "starts of runs", runningMax: 1 };
+const STARTS_PERIOD_MS = 10;
 /** A query needs one void run for each step from a busy key to the next. */
 const VOID_RUNS_WITHOUT_PAUSE = 4;
 
@@ -110,6 +110,7 @@ class LiveQuery<Result> {
   #wake(): void {
     this.#isStale = true;
     this.#onWake?.();
+    this.#onWake = undefined; // Node.js takes microseconds to report a second resolve
   }
 
   /** Runs the function until it has seen a state that existed. @returns undefined at the end */
@@ -143,7 +144,7 @@ class LiveQuery<Result> {
 
   /** It does not wait for the function once the query is closed. */
   async #run(): Promise<Outcome<Result> | undefined> {
-    await inQueue(this.#internals.finder, STARTS, { ...this.#untilClosed, outageMs: Infinity }, nextIteration);
+    await inQueue(this.#internals.finder, STARTS, { ...this.#untilClosed, outageMs: Infinity }, nextStart);
     if (this.#isClosed) return undefined;
     const running = this.#copy.run((reads) => this.#call(reads));
     const result = await waitFor(this.#untilClosed, (end) => {
@@ -176,6 +177,15 @@ class LiveQuery<Result> {
   get #untilClosed(): Deadline {
     return { deadlineAtMs: Infinity, signal: this.#closing.signal };
   }
+}
+
+/**
+ * A run on its copy waits for nothing, so many viewers would take all of the process's time. One begins
+ * in each iteration of the event loop, and only in the first half of each period.
+ */
+function nextStart(): Promise<void> {
+  const leftMs = STARTS_PERIOD_MS - (monotonicMs() % STARTS_PERIOD_MS);
+  return leftMs > STARTS_PERIOD_MS / 2 ? nextIteration() : sleep(Math.ceil(leftMs));
 }
 
 function refuseWrite(): never {
