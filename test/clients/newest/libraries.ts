@@ -46,6 +46,7 @@ export const TRIED: Readonly<Record<string, readonly string[]>> = {
       "cache-manager",
       "cacheable",
       "connect-redis",
+      "csv-parse",
       "esbuild",
       "eventsource",
       "express-rate-limit",
