@@ -1,5 +1,5 @@
-// Measures live queries on `open`, while ten writers move money between the accounts that they read:
-// how old a result is, whether one is torn, and what the viewers cost the writers.
+// Measures live queries on `open`, while ten writers move money between the accounts that they
+// read: how old a result is, whether one is torn, and what the viewers cost the writers.
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";

@@ -29,7 +29,9 @@ export class TicketQueues<Claim extends Ticketed> {
     }
   }
 
-  /** An older claim of one of these keys. It is the nearest, so that the end of a claim wakes few. */
+  /**
+   * An older claim of one of these keys. It is the nearest, so that the end of a claim wakes few.
+   */
   before(keys: readonly string[], claim: Claim): Claim | undefined {
     for (const key of keys) {
       const queue = this.#queues.get(key);

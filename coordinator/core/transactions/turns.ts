@@ -1,8 +1,8 @@
 // Serves the transactions that have lost a conflict in order (T17).
 //
-// A loser claims the keys that it has read and written, and runs again when no older claim conflicts
-// with its own. Meanwhile, the first commit of a rival is refused, so that it queues, too. Waits only
-// go from younger to older claims, so they form no cycle.
+// A loser claims the keys that it has read and written, and runs again when no older claim
+// conflicts with its own. Meanwhile, the first commit of a rival is refused, so that it queues,
+// too. Waits only go from younger to older claims, so they form no cycle.
 //
 // This is only advice, as the checks of a commit still decide. So the claims live in this process's
 // memory, and form again after a failover. The client's side is shared/client/transactions/turn.ts.
@@ -75,7 +75,10 @@ export class Turns {
     throw new KvError("CONDITION_FAILED", text, { key, gaveWay: true });
   }
 
-  /** A claim that asks again keeps its ticket, and may name other keys. @throws KvError OVERLOADED */
+  /**
+   * A claim that asks again keeps its ticket, and may name other keys.
+   * @throws KvError OVERLOADED
+   */
   wait(client: ClientNumber, app: string | undefined, request: RequestOf<"waitturn">): void {
     const { id, turn } = request;
     const known = this.#byClient.get(client)?.get(turn);

@@ -4,7 +4,10 @@ import { fieldSchemasOf, objectsIn } from "../../../shared/client/collections/va
 import type { StandardSchema } from "../../../shared/client/values/schema.ts";
 import { asFields, type Fields } from "../../../shared/json.ts";
 
-/** @param row Without an id. @returns undefined also for a default or a coercion of the missing id */
+/**
+ * @param row Without an id.
+ * @returns undefined also for a default or a coercion of the missing id
+ */
 export function derivedId(schema: StandardSchema, row: Fields): string | undefined {
   if (fieldSchemasOf(schema)) return undefined; // it has no step
   return idFrom(schema, row) ?? idFrom(schema, withTextIds(schema, row));

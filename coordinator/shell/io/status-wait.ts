@@ -68,7 +68,9 @@ async function poll(check: StopCheck, { connection, connect, signal }: WaitOptio
   return refusals.flat().length > 0 ? check.blocked(refusals.flat()) : { ...verdict, answer };
 }
 
-/** A node that has missed a rotation keeps its open connections, but refuses a restarted process. */
+/**
+ * A node that has missed a rotation keeps its open connections, but refuses a restarted process.
+ */
 async function refusalOf({ id, address }: NodeStatus, connect: WaitOptions["connect"]): Promise<string[]> {
   try {
     await (await connect(address)).close();

@@ -1,7 +1,8 @@
 // One watch that the live queries of a client share. It holds changes back until their cursor.
 //
-// All watches of a client get a cursor in the same call (W9). So whenever other code runs, its feeds
-// have together delivered one consistent cut (W6). A feed that may have missed a change ends (W16).
+// All watches of a client get a cursor in the same call (W9). So whenever other code runs, its
+// feeds have together delivered one consistent cut (W6). A feed that may have missed a change ends
+// (W16).
 import { KvError } from "../../errors.ts";
 import type { WatchedChange } from "../../protocol/client-messages.ts";
 import { MultiMap } from "../collections/live/multi-map.ts";
@@ -19,8 +20,9 @@ export interface Reader {
 }
 
 /**
- * What one feed covers: the definition of a collection, one of its tenants, or else the first segment
- * of a key. With a watch for each key, a run could not tell whether a new key has changed since its cut.
+ * What one feed covers: the definition of a collection, one of its tenants, or else the first
+ * segment of a key. With a watch for each key, a run could not tell whether a new key has changed
+ * since its cut.
  */
 const FOLDER = /^(?:[^:~]*:definition~|[^:~]*:[^:~]*:(?=record:|\w+\.\d+:)|[^:~/]*[:~/]?)/;
 /** By connection, because an application may call `prefix` for each request. */

@@ -56,7 +56,9 @@ export class Listing {
     this.#keys = this.#keys.filter((key) => this.covers(key));
   }
 
-  /** @returns the first keys of a scan and the span that they fill, unless it lacks the scan's start */
+  /**
+   * @returns the first keys of a scan and the span that they fill, unless it lacks the scan's start
+   */
   page(wanted: Span, reverse: boolean, pageKeys: number): { keys: string[]; span: Span } | undefined {
     const hasStart = (span: Span): boolean =>
       reverse

@@ -1,8 +1,9 @@
 // A copy of what a live query has read, which the feeds keep current (W16).
 //
-// The copy stands still during a run, so it is a snapshot at the cut where that run began. A key that
-// it lacks is fetched, and belongs to that snapshot unless the feeds then show a change of it. In that
-// case the run is void. But the copy now has the key, so the same key cannot defeat another run.
+// The copy stands still during a run, so it is a snapshot at the cut where that run began. A key
+// that it lacks is fetched, and belongs to that snapshot unless the feeds then show a change of it.
+// In that case the run is void. But the copy now has the key, so the same key cannot defeat another
+// run.
 import { allSettled } from "../../all-settled.ts";
 import type { KvError } from "../../errors.ts";
 import { LIVE_QUERY_BYTES_MAX } from "../../limits.ts";
@@ -101,7 +102,9 @@ export class ReadCopy implements Reader {
     }
   }
 
-  /** A read deletes an expired key (E3), whereas the sweep would leave some of them for later (W17). */
+  /**
+   * A read deletes an expired key (E3), whereas the sweep would leave some of them for later (W17).
+   */
   async #delete(copy: Copy, expired: readonly string[]): Promise<void> {
     for (const read of await this.#client.getMany(expired, QUORUM)) if (read.status === "rejected") throw read.reason;
     await this.#awaitIssuedWrites(copy);
@@ -154,8 +157,8 @@ export class ReadCopy implements Reader {
 
   /**
    * A read can see a write before the leader has published it, and the read of a deleted key has no
-   * version. So this waits for the feeds to deliver every write that the leader has issued by now. A
-   * deposed leader knows too few, but the nodes refuse the stamps that it has given out (N6).
+   * version. So this waits for the feeds to deliver every write that the leader has issued by now.
+   * A deposed leader knows too few, but the nodes refuse the stamps that it has given out (N6).
    */
   async #awaitIssuedWrites(copy: Copy): Promise<void> {
     const { finder, timeoutMs } = this.#internals;
@@ -172,7 +175,9 @@ export class ReadCopy implements Reader {
   }
 }
 
-/** After a join, the run stands for the present cut instead, so nothing that it has used may differ. */
+/**
+ * After a join, the run stands for the present cut instead, so nothing that it has used may differ.
+ */
 function doubtOf({ later, hasJoined }: Copy, log: ReadLog, begunAtMs: number): VoidRun | undefined {
   const changed = [...later.keys()].find((key) => log.fetched.has(key) || (hasJoined && log.used.has(key)));
   if (changed !== undefined)

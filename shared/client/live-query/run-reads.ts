@@ -12,7 +12,9 @@ import { checkKey, type ScanPageOptions } from "../values/options.ts";
 import { END, isIn, type Span, upTo } from "./listing.ts";
 import { bytesOf, KeySet, type KeyState, Snapshot, stateOf } from "./snapshot.ts";
 
-/** As a transaction's get. It ignores the client's level, and causes no warning of a forgotten `tx`. */
+/**
+ * As a transaction's get. It ignores the client's level, and causes no warning of a forgotten `tx`.
+ */
 export const QUORUM = unordered({ consistency: "quorum" });
 
 /** Resolves when every later change of this key, or under this prefix, is sure to be seen. */
@@ -42,7 +44,10 @@ export class RunReads {
     this.#follow = follow;
   }
 
-  /** Later reads leave the snapshot and the log alone. They succeed, as the function may not handle errors. */
+  /**
+   * Later reads leave the snapshot and the log alone. They succeed, as the function may not handle
+   * errors.
+   */
   detach(): ReadLog {
     const log = this.#log;
     this.#log = new ReadLog();

@@ -1,4 +1,5 @@
-// The values and listings that a live query holds. It does no I/O: read-copy.ts keeps it at a cut (W16).
+// The values and listings that a live query holds. It does no I/O: read-copy.ts keeps it at a cut
+// (W16).
 import { valueWeight, type WireValue } from "../../model/record.ts";
 import type { WatchedChange } from "../../protocol/client-messages.ts";
 import { isIn, Listing, type Span } from "./listing.ts";

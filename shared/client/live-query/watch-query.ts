@@ -1,8 +1,9 @@
-// `kv.watchQuery`: runs a function on a snapshot, and again whenever what it has read has changed (W16).
+// `kv.watchQuery`: runs a function on a snapshot, and again whenever what it has read has changed
+// (W16).
 //
-// Its `tx` is a transaction whose store is a copy (read-copy.ts), and whose commit sends nothing. So
-// it has the reads and limits of any other, but locks nothing, and needs no right to write. A change
-// only marks the query as stale. The run follows when the loop asks for its next result.
+// Its `tx` is a transaction whose store is a copy (read-copy.ts), and whose commit sends nothing.
+// So it has the reads and limits of any other, but locks nothing, and needs no right to write. A
+// change only marks the query as stale. The run follows when the loop asks for its next result.
 import { badRequest, KvError, withOutcome } from "../../errors.ts";
 import { LIVE_LIST_PAUSE_MS, LIVE_LIST_READS_MAX, LIVE_QUERY_VOID_MS_MAX } from "../../limits.ts";
 import { monotonicMs } from "../../process/clock.ts";
@@ -180,8 +181,8 @@ class LiveQuery<Result> {
 }
 
 /**
- * A run on its copy waits for nothing, so many viewers would take all of the process's time. One begins
- * in each iteration of the event loop, and only in the first half of each period.
+ * A run on its copy waits for nothing, so many viewers would take all of the process's time. One
+ * begins in each iteration of the event loop, and only in the first half of each period.
  */
 function nextStart(): Promise<void> {
   const leftMs = STARTS_PERIOD_MS - (monotonicMs() % STARTS_PERIOD_MS);

@@ -1,5 +1,5 @@
-// Builds what streams use of a client. The requests of the root client's `StreamStore` belong to calls
-// that have begun, so they continue while the client closes.
+// Builds what streams use of a client. The requests of the root client's `StreamStore` belong to
+// calls that have begun, so they continue while the client closes.
 import type { ClientInternals } from "../requests/client-internals.ts";
 import { CallDeadline } from "../connection/takeover-signs.ts";
 import type { OperationRunner } from "../requests/operation.ts";

@@ -62,7 +62,9 @@ export async function runTransaction<Result>(
   return ended.value;
 }
 
-/** "Nothing was changed" would also speak for the writes that the function has made without `tx`. */
+/**
+ * "Nothing was changed" would also speak for the writes that the function has made without `tx`.
+ */
 function narrowed(error: unknown, advice: string): unknown {
   if (!(error instanceof KvError)) return error;
   const text = error.message.replace("nothing was changed", "the transaction changed nothing") + advice;

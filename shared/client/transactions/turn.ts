@@ -1,8 +1,9 @@
-// The place of one transaction in the leader's queues, through all its runs (T17). The leader's side
-// is coordinator/core/transactions/turns.ts.
+// The place of one transaction in the leader's queues, through all its runs (T17). The leader's
+// side is coordinator/core/transactions/turns.ts.
 //
 // Until it loses, a transaction sends nothing here, and its commit gives way to older claims. After
-// that, it waits for its turn before each run, and never gives way again. So it is refused at most once.
+// that, it waits for its turn before each run, and never gives way again. So it is refused at most
+// once.
 import { KvError } from "../../errors.ts";
 import { TURN_MS, TURN_POLL_MS } from "../../limits.ts";
 import { partitionKeyOf } from "../../model/hash.ts";
@@ -14,7 +15,9 @@ import type { ClientInternals } from "../requests/client-internals.ts";
 import { type Backoff, CONCURRENT } from "../requests/retries/retry-conflicts.ts";
 import type { CommitOptions } from "../values/options.ts";
 
-/** A commit that was in flight at its claim can cause one. More show a rival that takes no turns. */
+/**
+ * A commit that was in flight at its claim can cause one. More show a rival that takes no turns.
+ */
 const LOSSES_IN_TURN_MAX = 2;
 
 /** Registered, because an adapter and its client may come from two copies of the library. */

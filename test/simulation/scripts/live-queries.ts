@@ -57,7 +57,10 @@ function reading(...keys: string[]): Query {
   return async (tx) => (await Promise.all(keys.map(async (key) => (await tx.get(key))?.text() ?? "absent"))).join(" ");
 }
 
-/** Until `FLAG` changes, it reads only `ONE`. Then `meanwhile` runs once, before it first reads `next`. */
+/**
+ * Until `FLAG` changes, it reads only `ONE`. Then `meanwhile` runs once, before it first reads
+ * `next`.
+ */
 function reachingFor(next: string, meanwhile: () => Promise<unknown>): Query {
   let once: Promise<unknown> | undefined;
   return async (tx) => {

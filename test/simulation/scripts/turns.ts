@@ -342,7 +342,8 @@ export const TURN_SCRIPTS: Scripts = {
     withoutRule: "CONDITION_FAILED",
   },
 
-  // A frozen process has the turn for a record. The client's first write waits, and holds up its second.
+  // A frozen process has the turn for a record. The client's first write waits, and holds up its
+  // second.
   "T17-haste": {
     run: (cluster) =>
       withClient(cluster, async (kv) => {

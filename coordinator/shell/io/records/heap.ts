@@ -1,4 +1,5 @@
-// Tells whether V8's heap has room. When it is full, V8 aborts the process, and nothing catches that.
+// Tells whether V8's heap has room. When it is full, V8 aborts the process, and nothing catches
+// that.
 import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 
@@ -36,6 +37,7 @@ function oldSpaceBytesMax(): number {
   const flags = [process.env["NODE_OPTIONS"], ...process.execArgv].join(" ");
   const given = Number([...flags.matchAll(/--max[-_]old[-_]space[-_]size=(\d+)/g)].at(-1)?.[1]) * MIB;
   if (given > 0 && given <= limit) return given;
-  // By default, that space is a fixed share of the heap, up to a maximum. V8 13 has quadrupled both.
+  // By default, that space is a fixed share of the heap, up to a maximum. V8 13 has quadrupled
+  // both.
   return limit - Math.min(limit / 40, 48 * MIB) * (Number.parseInt(process.versions.v8) >= 13 ? 4 : 1);
 }

@@ -1,4 +1,5 @@
-// The leader's queues for transactions (T17), against a list of claims in the order of their arrival.
+// The leader's queues for transactions (T17), against a list of claims in the order of their
+// arrival.
 import assert from "node:assert/strict";
 import fc from "fast-check";
 import { expect, test } from "vitest";

@@ -1,5 +1,5 @@
-// Judges the results of one viewer against the true history (W16, W17). Each must show every shelf as
-// it was at one moment, and that moment must not be earlier than the last result's.
+// Judges the results of one viewer against the true history (W16, W17). Each must show every shelf
+// as it was at one moment, and that moment must not be earlier than the last result's.
 import { monotonicMs } from "../../../../shared/process/clock.ts";
 import { answerOf, type Reading } from "./readings.ts";
 import { type Contents, EXPIRING, type Shelf } from "./shelf.ts";

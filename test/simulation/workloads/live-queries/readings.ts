@@ -1,5 +1,5 @@
-// The function of a live query reads shelves at random, and returns what it has asked and seen. Each
-// such reading can be repeated on the true contents of its shelf.
+// The function of a live query reads shelves at random, and returns what it has asked and seen.
+// Each such reading can be repeated on the true contents of its shelf.
 import type { KvClient, Transaction } from "../../../../shared/client/client.ts";
 import { toArray } from "../../../support/to-array.ts";
 import { between, chance, pick, type Random } from "../../world/random.ts";

@@ -1,5 +1,6 @@
 // The keys and records of one writer, and their true history. The writer repeats each step until it
-// is confirmed. So its shelf goes through known states, each of which began within a known interval.
+// is confirmed. So its shelf goes through known states, each of which began within a known
+// interval.
 import type { KvClient, StandardSchema, Transaction } from "../../../../shared/client/client.ts";
 import { monotonicMs } from "../../../../shared/process/clock.ts";
 import { between, chance, pick, type Random } from "../../world/random.ts";
