@@ -1,4 +1,4 @@
-// Scripted scenarios for collections (I1 to I12), with the releases of the shape `collections`.
+// Scripted scenarios for collections (I1 to I12, I14), with the releases of the shape `collections`.
 import { anyOf } from "../../../shared/client/client.ts";
 import { createCollection } from "../../../shared/client/collections/collection.ts";
 import type { Fields } from "../../../shared/json.ts";
@@ -40,6 +40,14 @@ function firstPage(options: Parameters<Issues["list"]>[2]): Script["run"] {
     return (await old.list("main", { open: true }, options)).items.map(({ id }) => id);
   });
 }
+
+/** Old code updates a record that `rewrite` has scanned. @returns its stored title and rank */
+const OVERTAKEN_REWRITE = withIssues(async (app) => {
+  await app.new.prepare();
+  await app.new.rewrite(stall("before commit", () => app.old.update("a", { title: "new" })));
+  const stored = (await app.kv.get("issues::record:a"))?.json() as Fields;
+  return [stored["title"], stored["rank"]];
+});
 
 /** Loads two records in two commits, of which the first is slow. @returns the error's report */
 function overtakenLoad(first: Fields, second: Fields): Script["run"] {
@@ -475,4 +483,7 @@ export const COLLECTION_SCRIPTS: Scripts = {
     withRule: undefined,
     withoutRule: "a",
   },
+
+  I14: { run: OVERTAKEN_REWRITE, withRule: ["new", 3], withoutRule: ["a", 3] },
+  "I14-done": { run: OVERTAKEN_REWRITE, withRule: ["new", 3], withoutRule: ["new", undefined] },
 };

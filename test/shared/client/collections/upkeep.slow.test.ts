@@ -169,6 +169,44 @@ test.each([1, 5, 50])("a build fills its commits, also with records of %i entrie
   expect(await users.count("tags", { tags: "n0000" })).toBe(ids.length);
 });
 
+async function rewritten(): Promise<number> {
+  return Object.values(await stored("users::record:")).filter((text) => text.includes('"rank":3')).length;
+}
+
+test("rewrite shares its commits among records, and keeps their expiry", async () => {
+  await withMany();
+  const expiresAt = new Date("2100-01-01");
+  await kv.expire("users::record:n0007", { expiresAt });
+  const send = vi.fn<Parameters<typeof aroundCommits>[0]>((commit) => commit());
+  await declared(NEW, aroundCommits(send)).rewrite();
+  expect(send.mock.calls.length).toBeLessThan(MANY / 10);
+  expect([await rewritten(), (await kv.get("users::record:n0007"))?.expiresAt]).toEqual([MANY, expiresAt]);
+});
+
+test.each(["before", "after"])("rewrite misses no record if commits time out %s they apply", async (when) => {
+  await withMany();
+  let commits = 0;
+  const unreliable = aroundCommits(async (commit) => {
+    if (++commits > 20 || commits % 2 === 0) return await commit();
+    if (when === "after") await commit();
+    throw new KvError("TIMEOUT", "no answer");
+  });
+  await declared(NEW, unreliable).rewrite();
+  expect(await rewritten()).toBe(MANY);
+});
+
+test("rewrite moves index entries, and refuses a value that it would give two records", async () => {
+  const old = await prepared({ unique: { email: ["email"] } });
+  await fill(old, [...names(200), "N0100"]);
+  const lower = schemaOf((user) => ({ ...user, email: String(user["email"]).toLowerCase().replace("n", "m") }));
+  const users = declared({ schema: lower, unique: { email: ["email"] } });
+  await expect(users.rewrite()).rejects.toMatchObject({ code: "CONDITION_FAILED", details: { index: "email" } });
+  await users.delete("N0100");
+  await users.rewrite();
+  expect(await users.check()).toEqual([]);
+  expect(Object.keys(await stored("users::email")).filter((key) => key.includes("=m"))).toHaveLength(200);
+});
+
 test("a default that the index lacks stops the build, and check reports later records of old code", async () => {
   const old = await prepared(OLD);
   await fill(old, "a");

@@ -1,4 +1,4 @@
-// An application with a collection, whose answers are compared with SQLite's (I1 to I13). Two
+// An application with a collection, whose answers are compared with SQLite's (I1 to I14). Two
 // clients run two releases for two tenants, while deploys, rewrites and audits pass beside them.
 //
 // The whole life of the application is one round of one client of applications.ts. It lasts until
