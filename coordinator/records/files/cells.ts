@@ -9,9 +9,9 @@ import { type JsonType, typeOf } from "../json-types.ts";
 import { fitsNumber, parseJson } from "../typed-json.ts";
 import type { Column } from "./columns.ts";
 import { readDate, readDay } from "./dates.ts";
-import { isOwnNotation } from "./own-notation.ts";
+import { isOwnDate, isOwnNotation } from "./own-notation.ts";
 import { postgresArraysIn } from "./postgres-array.ts";
-import type { FieldType, Reading } from "./rows.ts";
+import { type FieldType, holdsDates, type Reading } from "./rows.ts";
 
 export type DecimalMark = "." | ",";
 
@@ -78,11 +78,39 @@ function readEmpty(field: FieldType, column: Column): Reading {
     : { problem: "is empty, but the field needs a value" };
 }
 
-/** Reads text as the one type of its field that it fits. */
+/** Leaves text to the schema's transform, or converts it. */
 export function readText(text: string, field: FieldType, column: Column, mark: DecimalMark | undefined): Reading {
-  const isText = field.types.has("text");
+  const asIs = { value: text };
+  const output = !field.types.has("text") || field.hasOnlyDays ? field.outputOf?.(text) : undefined;
   // Such as "auto" in a field of numbers, or a date that the schema keeps as text.
-  if ((!isText || field.hasOnlyDays) && field.outputOf?.(text) === text) return { value: text };
+  if (output === text || (holdsDates(field) && isOwnDate(text, output, field))) return asIs;
+  if (column.hasOwnNotation && output !== undefined && (!isPlain(text) || isOwnNotation(text, field))) return asIs;
+  const reading = convert(text, field, column, mark);
+  if ("problem" in reading) return reading;
+  // An export has plain values, which a transform for the source of the data would change again.
+  const differs = output !== undefined && output !== reading.value && isPlain(text);
+  if (differs && isOwnNotation(text, field) && !isSameJson(output, field.outputOf?.(reading.value)))
+    column.assume("plain values are read as they are, and not by the schema's transform");
+  return reading;
+}
+
+/** Whether a transform makes a number or a boolean of text that the import cannot read. */
+export function provesOwnNotation(value: unknown, field: FieldType): boolean {
+  if (typeof value !== "string" || field.types.has("text")) return false;
+  if (!field.types.has("number") && !field.types.has("boolean")) return false;
+  if (value.trim() === "" || isSqlNull(value.trim()) || isPlain(value)) return false;
+  const text = textIn(value);
+  return ["number", "boolean"].includes(typeof field.outputOf?.(text)) && isOwnNotation(text, field);
+}
+
+function isPlain(text: string): boolean {
+  const trimmed = text.trim();
+  return [NUMBERS["."], NUMBERS[","], TRUE, FALSE].some((form) => form.test(trimmed));
+}
+
+/** Reads text as the one type of its field that it fits. */
+function convert(text: string, field: FieldType, column: Column, mark: DecimalMark | undefined): Reading {
+  const isText = field.types.has("text");
   const types = [...field.types].filter((type) => type !== "null" && !(isText && type === "date"));
   const readings = types.map((type) => readAs(type, text, column, mark));
   const valid = readings.filter((reading) => "value" in reading);

@@ -1,11 +1,14 @@
 // A column of a file: the type of its field, and what its values prove about their notation.
+import { provesOwnNotation } from "./cells.ts";
 import { type DateColumn, dateHabitsOf } from "./dates.ts";
-import type { FieldType, ReadOptions } from "./rows.ts";
+import { type FieldType, holdsDates, type ReadOptions } from "./rows.ts";
 
 export interface Column extends DateColumn {
   readonly name: string;
   /** Undefined if the collection has no such field. */
   readonly field: FieldType | undefined;
+  /** Whether it has a number or a boolean that only the schema's transform reads. */
+  readonly hasOwnNotation: boolean;
 }
 
 /** A record without an id gets one. */
@@ -21,11 +24,7 @@ export function columnOf(
     name,
     field,
     habits: dateHabitsOf(field && holdsDates(field) ? values : []),
+    hasOwnNotation: field?.outputOf !== undefined && values.some((value) => provesOwnNotation(value, field)),
     assume: (assumption) => remarks?.assume(assumption, name),
   };
-}
-
-/** Whether all text in the field is a date or a day. */
-export function holdsDates({ types, hasOnlyDays }: FieldType): boolean {
-  return types.has("text") ? hasOnlyDays : types.has("date");
 }

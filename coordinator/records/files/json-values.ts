@@ -3,8 +3,8 @@
 //
 // Stored records only suggest a type. So without a schema, a value that cannot be converted stays.
 import { readText } from "./cells.ts";
-import { type Column, holdsDates } from "./columns.ts";
-import type { FieldType, Reading } from "./rows.ts";
+import type { Column } from "./columns.ts";
+import { type FieldType, holdsDates, type Reading } from "./rows.ts";
 
 /** `new Date` reads these in the same way everywhere. */
 const ISO_DATE = /^\d{4}-\d\d-\d\d(?:T[\d:.]+(?:Z|[-+]\d\d:\d\d))?$/;

@@ -2,33 +2,61 @@
 // only guesses.
 import { storedDateOf } from "../../../shared/client/collections/values/dates.ts";
 import { isSameJson } from "../../../shared/client/collections/values/trees.ts";
+import { hasZone } from "./dates.ts";
 import type { FieldType } from "./rows.ts";
 
-/** Whether a transform reads the text, such as "$5". */
-export function isOwnNotation(text: string, { outputOf }: FieldType): boolean {
-  const output = outputOf?.(text);
-  if (!outputOf || output === undefined) return false;
+/** No transform is meant for it, so it shows what the field makes of any text. */
+const NONSENSE = "\u2603";
+
+/** Whether a transform reads the text, such as "$5", or "N/A" as null. */
+export function isOwnNotation(text: string, { outputOf, accepts }: FieldType): boolean {
+  if (!outputOf || !accepts?.(text)) return false;
+  const output = outputOf(text);
+  if (output === undefined) return !accepts(NONSENSE);
   if (output === storedDateOf(text)) return !isLeftToDate(text, outputOf);
-  const guesses = [Number(text), Number.parseFloat(text), outputOf("\u2603"), null];
-  return !guesses.some((guess) => isSameJson(guess, output));
+  return ![Number(text), Number.parseFloat(text), outputOf(NONSENSE)].some((guess) => isSameJson(guess, output));
 }
 
 /**
- * In some time zones, a transform gives the same date as `new Date(text)`. So the field runs once
- * more, while `Date` reads this text one millisecond late. Only a coercion follows that.
+ * Whether a transform makes this date of the text, and not `new Date(text)`. Then it knows more than
+ * the import, such as the time zone. A number is left to the import, which finds its unit.
  */
+export function isOwnDate(text: string, date: unknown, { outputOf }: FieldType): boolean {
+  if (!outputOf || typeof date !== "string" || !Number.isNaN(Number(text))) return false;
+  if (hasZone(text) && date === storedDateOf(text)) return false;
+  return !withLateDate(text, outputOf).wasParsed && date !== outputOf(NONSENSE);
+}
+
+/** In some time zones, a transform gives the same date as a coercion. Only that follows `Date`. */
 function isLeftToDate(text: string, outputOf: (value: unknown) => unknown): boolean {
+  const { output, late } = withLateDate(text, outputOf);
+  return (output ?? late) === late;
+}
+
+interface LateRun {
+  readonly output: unknown;
+  /** What `Date` has read the text as. */
+  readonly late: string;
+  readonly wasParsed: boolean;
+}
+
+/** Runs the field once more, while `Date` reads this text one millisecond late. */
+function withLateDate(text: string, outputOf: (value: unknown) => unknown): LateRun {
   const real = Date;
   const late = new real(real.parse(text) + 1).toJSON();
-  const delayed = (given: unknown): unknown =>
-    typeof given === "string" && given.trim() === text.trim() ? late : given;
+  let wasParsed = false;
+  const delayed = (given: unknown): unknown => {
+    if (typeof given !== "string" || given.trim() !== text.trim()) return given;
+    wasParsed = true;
+    return late;
+  };
   const parse = (given: string): number => real.parse(delayed(given) as string);
   globalThis.Date = new Proxy(real, {
     construct: (_real, given, target) => Reflect.construct(real, given.map(delayed), target) as Date,
     get: (_real, name): unknown => (name === "parse" ? parse : Reflect.get(real, name)),
   });
   try {
-    return (outputOf(text) ?? late) === late;
+    return { output: outputOf(text), late, wasParsed };
   } finally {
     globalThis.Date = real;
   }

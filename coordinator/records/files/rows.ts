@@ -24,6 +24,13 @@ export interface FieldType {
   readonly isOptional: boolean;
   /** What a write of the value stores, or undefined if it is refused. Only a schema can tell. */
   readonly outputOf?: (value: unknown) => unknown;
+  /** Tells a refusal from a result of undefined. */
+  readonly accepts?: (value: unknown) => boolean;
+}
+
+/** Whether all text in the field is a date or a day. */
+export function holdsDates({ types, hasOnlyDays }: FieldType): boolean {
+  return types.has("text") ? hasOnlyDays : types.has("date");
 }
 
 /** The fields of a collection, according to its schema or its stored records. */

@@ -1,6 +1,7 @@
 // Compares a row with the schema's output, at any depth, to name what the schema drops or guesses.
 // The readers only convert top-level fields, so a nested value reaches the schema as it is.
-import { ownField } from "../../../shared/client/collections/values/trees.ts";
+import { isCoerced } from "../../../shared/client/collections/values/losses.ts";
+import { isSameJson, ownField } from "../../../shared/client/collections/values/trees.ts";
 import { type Fields, isObject } from "../../../shared/json.ts";
 import { hasZone } from "../files/dates.ts";
 import { shown } from "../files/remarks.ts";
@@ -16,6 +17,8 @@ export function* changesBySchema(row: Fields, record: Fields): Generator<Change>
   for (const [path, given, stored] of pairs) {
     if (given === stored) continue;
     if (stored === undefined) yield [`${path} is not stored, because the schema drops it`];
+    else if (isCoerced(given, stored))
+      yield [`${path} is coerced by the schema`, `${shown(given)} becomes ${shown(stored)}`];
     else if (typeOf(stored) === "date") yield* guessOfDate(path, given, stored as string);
     else if (Array.isArray(given) && Array.isArray(stored)) {
       if (stored.length < given.length)
@@ -28,8 +31,13 @@ export function* changesBySchema(row: Fields, record: Fields): Generator<Change>
   }
 }
 
+/** Without the values that a step of the schema has moved to a new name. */
 function fieldPairs(path: string, given: object, stored: object): Pair[] {
-  return Object.entries(given).map(([name, value]) => [path + name, value, ownField(stored, name)]);
+  const isMoved = (value: unknown): boolean =>
+    Object.entries(stored).some(([name, kept]) => !Object.hasOwn(given, name) && isSameJson(value, kept));
+  return Object.entries(given)
+    .map(([name, value]): Pair => [path + name, value, ownField(stored, name)])
+    .filter(([, value, kept]) => kept !== undefined || !isMoved(value));
 }
 
 function* guessOfDate(path: string, given: unknown, date: string): Generator<Change> {

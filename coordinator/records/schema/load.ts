@@ -24,6 +24,8 @@ async function exportsOf(file: string): Promise<unknown> {
     return await importModule(path.resolve(file));
   } catch (error) {
     const cause = (error instanceof Error ? error.message : String(error)).replace(/\s+/g, " ").trim();
-    throw new UsageError(`--schema: ${file} failed to load: ${cause}`);
+    throw new UsageError(`--schema: ${file} failed to load: ${cause}`, {
+      hint: "name a file that exports only schemas, and has relative imports",
+    });
   }
 }

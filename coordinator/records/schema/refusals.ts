@@ -8,8 +8,11 @@ import { isSameJson, ownField } from "../../../shared/client/collections/values/
 import type { StandardSchema } from "../../../shared/client/values/schema.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { type Fields, fieldsIn, isObject } from "../../../shared/json.ts";
+import { truncate } from "../../../shared/text.ts";
 import { shown } from "../files/remarks.ts";
 import type { Problem } from "../files/rows.ts";
+
+const NAMES_CHARS_MAX = 200;
 
 interface Issue {
   readonly path: readonly (string | number)[];
@@ -32,9 +35,25 @@ export function problemsOf(error: unknown, schema: StandardSchema | undefined, r
   // The library's messages differ by the key of the record.
   if (!found?.length) return [{ problem: cause, ...(key !== undefined && { kind: (error as KvError).code }) }];
   return found.map((issue) => ({
-    problem: issueText(issue, row),
+    problem: schema && isMissing(issue, row) ? missingText(issue, schema, row) : issueText(issue, row),
     ...(issue.path.length > 0 && { path: issue.path }),
   }));
+}
+
+function isMissing({ path }: Issue, row: Fields): boolean {
+  return path.length === 1 && !Object.hasOwn(row, String(path[0]));
+}
+
+/** Most often, its column has another name. */
+function missingText({ path: [name], message }: Issue, schema: StandardSchema, row: Fields): string {
+  const objects = objectsIn(schema);
+  const unused = Object.keys(row).filter((given) => !objects.some(({ fields }) => fields.has(given)));
+  const others = objects.length > 0 && unused.length > 0 ? `, and the schema has no ${namesText(unused)}` : "";
+  return `${name}: ${message} (the row has no ${name}${others})`;
+}
+
+function namesText(names: readonly string[]): string {
+  return truncate(names.map(shown).join(", "), NAMES_CHARS_MAX);
 }
 
 function throwingField(schema: StandardSchema, row: Fields): string | undefined {

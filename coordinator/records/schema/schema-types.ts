@@ -74,6 +74,7 @@ function fieldIn(objects: readonly InnerObject[], name: string, examples: readon
     hasOnlyDays: outputs.every((output) => typeof output !== "string" || DAY.test(output)),
     isOptional: !coercesMissing && (isNullable ? requiring === 0 : requiring < objects.length),
     outputOf,
+    accepts: (value) => schemas.some((schema) => !verdictOn(schema, value).issues),
   };
 }
 

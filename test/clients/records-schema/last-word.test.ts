@@ -24,6 +24,30 @@ describe.skipIf(!HAS_PACKAGES).for(["UTC", "Europe/London", "America/New_York"])
     expect(await stored()).toEqual([{ id: "1", day: expected() }]);
   });
 
+  test("a transform also reads the cells that the import could read itself", async () => {
+    vi.stubEnv("TZ", zone);
+    const inNewYork = 'text.replace(/^(..).(..).(....) (.*)/, "$3-$1-$2T$4-05:00")';
+    const schema = zod(`day: z.preprocess((text) => (text?.replace ? ${inNewYork} : text), z.coerce.date())`);
+    const { errors } = await runWith(
+      schema,
+      "import -",
+      "id,day\n1,02/02/2024 09:00\n2,02/13/2024 09:00\n3,1700000000",
+    );
+    expect((await stored()).map(({ day }) => day)).toEqual([
+      "2024-02-02T14:00:00.000Z",
+      "2024-02-13T14:00:00.000Z",
+      "2023-11-14T22:13:20.000Z",
+    ]);
+    expect(errors).not.toContain("read as UTC");
+  });
+
+  test("a step after a coercion does not leave the notation to that", async () => {
+    vi.stubEnv("TZ", zone);
+    const schema = zod("day: z.coerce.date().transform((day) => new Date(day.setUTCHours(12)))");
+    await runWith(schema, "import -", "id,day\n1,01/02/2024\n2,13/02/2024");
+    expect((await stored()).map(({ day }) => day)).toEqual(["2024-02-01T12:00:00.000Z", "2024-02-13T12:00:00.000Z"]);
+  });
+
   test.for([
     ["zod", "it.object({ id: it.string(), day: it.coerce.date() })"],
     ["zod", "it.object({ id: it.string(), day: it.string().transform((text) => new Date(Date.parse(text.trim()))) })"],
@@ -33,6 +57,45 @@ describe.skipIf(!HAS_PACKAGES).for(["UTC", "Europe/London", "America/New_York"])
   ] as const)("is not left to the guess of %s: %s", async ([library, source]) => {
     vi.stubEnv("TZ", zone);
     expect((await runWith(compiled(library, `return ${source}`), "import -", CSV)).errors).toContain("its century");
+  });
+});
+
+describe.skipIf(!HAS_PACKAGES)("a column", () => {
+  const CENTS = 'Math.round(100 * text.replace("$", ""))';
+  const csvOf = (cells: readonly string[]): string => ["id;a", ...cells.map((cell, id) => `${id};${cell}`)].join("\n");
+  const withStep = (step: string, field: string): ReturnType<typeof zod> =>
+    zod(`a: z.preprocess((text) => (typeof text === "string" ? ${step} : text), ${field})`);
+
+  test.for<[step: string, field: string, cells: string[], expected: unknown[]]>([
+    [CENTS, "z.number()", ["5.00", "$5.00"], [500, 500]],
+    ["parseFloat(text) / 100", "z.number()", ["0%", "12%"], [0, 0.12]],
+    ['Number(text.replace(/[^0-9.]/g, ""))', "z.number()", ["$0.00", "$5.00", "7"], [0, 5, 7]],
+    ['text === "OUI"', "z.boolean()", ["NON", "OUI", "true"], [false, true, true]],
+    ['(text === "N/A" ? null : text)', "z.number().nullable()", ["N/A", "1,5"], [null, 1.5]],
+    ['(text === "N/A" ? undefined : text)', "z.number().optional()", ["N/A", "5"], [undefined, 5]],
+    ['(text === "N/A" ? null : text)', "z.coerce.boolean().nullable()", ["N/A", "false"], [null, false]],
+    ['(text === "0000-00-00" ? null : text)', "z.coerce.date().nullable()", ["0000-00-00"], [null]],
+  ])("is read by %s and %s: %j", async ([step, field, cells, expected]) => {
+    const json = ndjson(cells.map((a, id) => ({ id, a })));
+    for (const file of cells.includes("1,5") ? [csvOf(cells)] : [csvOf(cells), json]) {
+      const { errors } = await runWith(withStep(step, field), "import -", file);
+      expect([errors, (await stored()).map(({ a }) => a)]).toEqual([
+        expect.not.stringContaining("transform"),
+        expected,
+      ]);
+      await Promise.all(cells.map((_, id) => users.delete(String(id))));
+    }
+  });
+
+  test("of plain numbers is read as an export, with a note if the transform disagrees", async () => {
+    const { errors } = await runWith(withStep(CENTS, "z.number()"), "import -", csvOf(["500"]));
+    expect(errors).toContain("not by the schema's transform: a");
+    expect(await stored()).toEqual([{ id: "0", a: 500 }]);
+  });
+
+  test("with a placeholder still leaves nothing to a coercion", async () => {
+    const schema = withStep('(text === "N/A" ? null : text)', "z.coerce.boolean().nullable()");
+    expect((await runWith(schema, "import -", csvOf(["N/A", "maybe"]))).errors).toContain("is not true or false");
   });
 });
 
@@ -133,6 +196,12 @@ describe.skipIf(!HAS_PACKAGES)("a refusal", () => {
     expect(errors.split("\n").filter((line) => /row \d/.test(line))).toEqual([
       expect.stringMatching(/row 2: homePage "x0".* "Home Page".* rows 3-31/),
     ]);
+  });
+
+  test("says that a column is missing, and names those that no field takes", async () => {
+    const { errors } = await runWith(zod("createdAt: z.coerce.date()"), "import -", "id,created\n1,2024-01-01");
+    expect(errors).toContain('(the row has no createdAt, and the schema has no "created")');
+    expect(errors).not.toContain("z.coerce.date()");
   });
 
   test("names each wrong column of a row, also a nested or a missing one", async () => {
