@@ -1,6 +1,6 @@
 // The tables of docs/performance.md, in Markdown. This file says which figure of a report belongs
 // in which cell.
-import { GUEST_ROWS, PREFIXES, ROWS, SINGLES } from "../collections/rows.ts";
+import { GUEST_ROWS, PREFIXES, ROWS } from "../collections/rows.ts";
 import { OURS, type Report, type Row, type StoreFigures } from "./figures.ts";
 
 type Cell = (figures: StoreFigures, row: Row) => string;
@@ -57,7 +57,6 @@ const TABLES: readonly Table[] = [
       "get, 1024 in flight",
       "get 64 KB, 64 in flight",
       MOSTLY_GETS,
-      ["50 % gets and 50 % puts, 64 in flight", "mixed 50/50 Zipf, 64 in flight"],
       ["increment of one key, 50 in flight", "increment one key, 50 callers"],
     ],
   },
@@ -66,16 +65,13 @@ const TABLES: readonly Table[] = [
     columns: [HOLDFAST, ETCD, ["p99 of Holdfast", OURS, p99], ["p99 of etcd", "etcd", p99]],
     lines: [
       ["put, 64 connections", "HTTP put, 64 connections"],
-      ["put, 256 connections", "HTTP put, 256 connections"],
-      ["put, 64 in flight, each on a new connection", "REST put, 64 at once on new connections"],
       ["get, 64 connections", "HTTP get, 64 connections"],
-      ["get, 256 connections", "HTTP get, 256 connections"],
     ],
   },
   {
     title: "calls per second",
     prefix: "everyday: ",
-    columns: [OPEN, SQLITE, TUNED_SQLITE],
+    columns: [OPEN, TUNED_SQLITE],
     lines: [
       "get",
       "scan of 20",
@@ -85,7 +81,6 @@ const TABLES: readonly Table[] = [
       "put",
       "read-modify-write in a transaction",
       "commit of four keys",
-      "commit of four keys, then a get and a scan",
     ],
   },
   {
@@ -148,15 +143,12 @@ const TABLES: readonly Table[] = [
       ["adds per second, 64 in flight", "add, 64 in flight"],
       ["their p99", "add, 64 in flight", p99],
       ["adds per second, four processes with 64 each", "add, 4 processes with 64 each"],
-      ["their p99, in the slowest process", "add, 4 processes with 64 each", p99],
       ["an add, with pauses of up to 10 ms between adds", "add with pauses, 1 process", median],
-      ["the same from four processes", "add with pauses, 4 processes", median],
       [
         "a commit of an order, a job and a message, with such pauses",
         "order, job and message with pauses, 1 process",
         median,
       ],
-      ["the same from four processes", "order, job and message with pauses, 4 processes", median],
       ["from `add` to an idle reader", "from add to an idle reader", median],
       ["old messages read per second", "read 100000 old messages"],
     ],
@@ -177,33 +169,13 @@ const TABLES: readonly Table[] = [
       ["three nodes together", OURS, cpuOf("nodes")],
       ["client", OURS, cpuOf("load")],
     ],
-    lines: ["put, 1 in flight", "put, 64 in flight", "put, 256 in flight", "get, 64 in flight", MOSTLY_GETS],
+    lines: ["put, 1 in flight", "put, 64 in flight", "get, 64 in flight", MOSTLY_GETS],
   },
 ];
 
 /** Only the tables for which the report has a figure in every line and every column. */
 export function pageTablesOf(report: Report): string[] {
-  const tables = [...TABLES.map((table) => markdownOf(table, report)), collectionCostsOf(report)];
-  return tables.filter((table) => table !== undefined);
-}
-
-function collectionCostsOf({ singles }: Report): string | undefined {
-  const { open, cluster } = PREFIXES;
-  const { bytes, feed, roundTrips } = SINGLES;
-  const cell = (name: string, digits = 2): string => {
-    const single = singles.find((each) => each.name === name);
-    return single ? rounded(single.value, digits) : "";
-  };
-  const space = (prefix: string, peer: string): string[] =>
-    [OURS, peer].map((store) => cell(`${prefix}${bytes}, ${store}`, 3));
-  return filledTable(
-    ["cost", "`open`", "SQLite", "a cluster", "MongoDB"],
-    [
-      [bytes, ...space(open, "drizzle"), ...space(cluster, "mongodb")],
-      [feed, cell(open + feed), "", cell(cluster + feed), ""],
-      [roundTrips, "", "", cell(cluster + roundTrips), ""],
-    ],
-  );
+  return TABLES.flatMap((table) => markdownOf(table, report) ?? []);
 }
 
 function markdownOf({ title, prefix = "", columns, lines }: Table, { rows }: Report): string | undefined {
