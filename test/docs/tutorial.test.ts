@@ -116,6 +116,17 @@ test.skipIf(!CAN_RUN)("two windows stay current, and no request fails when the l
   expect([...one.problems, ...other.problems].filter((problem) => !/net::ERR_|40[09]/.test(problem))).toEqual([]);
 });
 
+test.skipIf(!CAN_RUN)("the page opens the local day on an American evening", async () => {
+  const { run, openWindow } = await setUp();
+  await run("rooms.mjs", PROGRAM);
+  const { page } = await openWindow();
+  const session = await page.context().newCDPSession(page);
+  await session.send("Emulation.setTimezoneOverride", { timezoneId: "America/Denver" });
+  await page.clock.setFixedTime(`${NEXT_DAY}T02:00Z`);
+  await page.goto(page.url());
+  expect(await page.getByLabel("Day").inputValue()).toBe(DAY);
+});
+
 // See test/pictures.md.
 if (process.env["PICTURES"] !== undefined)
   test("the pictures show seven bookings", async () => {
