@@ -56,3 +56,10 @@ export function headingsOf(text: string): Map<string, Heading> {
   }
   return anchors;
 }
+
+/** The text under a heading of the second level, with its subsections. */
+export function sectionOf(text: string, anchor: string): string {
+  const section = text.split(/^(?=## )/m).find((part) => [...headingsOf(part).keys()][0] === anchor);
+  if (section === undefined) throw new Error(`there is no section ${anchor}`);
+  return section;
+}

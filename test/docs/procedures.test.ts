@@ -12,7 +12,7 @@ import { longTest } from "../support/long.ts";
 import { PATIENT } from "../support/patient.ts";
 import { soon, until } from "../support/polling.ts";
 import { closeEtcd, EtcdProcess, hasEtcd } from "../support/processes/etcd-process.ts";
-import { type Running, Terminal } from "./terminal.ts";
+import { examplesOf, type Running, Terminal } from "./terminal.ts";
 
 /** Starts a node or a coordinator, and waits until it listens. */
 async function startServer(terminal: Terminal, command = "false"): Promise<Running> {
@@ -140,6 +140,16 @@ describe("one cluster", () => {
     await start("A", acceptOldData);
     await soon(expectApple);
   });
+});
+
+test("operations.md: a coordinator with a shell adds a node that was started by hand", async () => {
+  await using terminal = await Terminal.open();
+  const [node, coordinator] = terminal.commandsOf("docs/operations.md#the-programs", 2);
+  const session = terminal.withOwnPorts(examplesOf("docs/operations.md#the-programs").at(-1)?.text ?? "");
+  const [, typed = "", ...answers] = session.split("\n");
+  await startServer(terminal, node);
+  const ports = terminal.withOwnPorts("--port 7401 --http 8001");
+  expect(await terminal.shell(`echo ${typed.slice("> ".length)} | ${coordinator} ${ports}`)).toBe(answers.join("\n"));
 });
 
 test("failures.md: a coordinator starts with a longer election timeout", async () => {

@@ -13,7 +13,7 @@ import { expect } from "vitest";
 import { PATIENT_FLAGS } from "../support/patient.ts";
 import { freePort, freePortRange } from "../support/ports.ts";
 import { buildProgram, programEnv } from "../support/processes/node-process.ts";
-import { type CodeBlock, codeBlocks } from "./markdown.ts";
+import { type CodeBlock, codeBlocks, sectionOf } from "./markdown.ts";
 
 export const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 
@@ -36,9 +36,12 @@ export interface Running extends AsyncDisposable {
   stop(signal?: NodeJS.Signals): Promise<void>;
 }
 
-export function examplesOf(page: string): Example[] {
-  const text = fs.readFileSync(path.join(ROOT, page), "utf8");
-  return codeBlocks({ path: page, text }).map((block) => ({ ...block, at: `${page}:${block.line}` }));
+/** @param link A page, or one of its sections, such as `docs/operations.md#zones`. */
+export function examplesOf(link: string): Example[] {
+  const [page = "", anchor] = link.split("#");
+  const whole = fs.readFileSync(path.join(ROOT, page), "utf8");
+  const text = anchor === undefined ? whole : sectionOf(whole, anchor);
+  return codeBlocks({ path: page, text }).map((block) => ({ ...block, at: `${link}:${block.line}` }));
 }
 
 /** All `ts` blocks of a page, joined into one. */
