@@ -28,28 +28,17 @@ const CHAPTERS = {
     "embedded",
     "client",
     "keys",
-    "sorted-keys",
     "transactions",
     "locks",
     "streams",
     "errors",
-    "tracing",
+    "monitoring",
     "testing",
   ),
   adapters: inDocs("schemas", "collections", "queries", "migrations", "watches", "recipes", "adapters"),
   http: inDocs("http"),
   applications: inDocs("applications"),
-  operations: inDocs(
-    "operations",
-    "import-export",
-    "zones",
-    "failures",
-    "disks",
-    "monitoring",
-    "upgrades",
-    "old-releases",
-    "etcd",
-  ),
+  operations: inDocs("operations", "import-export", "failures", "disks", "upgrades", "old-releases"),
 };
 /** On these pages, each `ts` block continues the one before. */
 const CONTINUOUS = ["README.md", "docs/collections.md", "docs/queries.md"];
@@ -165,18 +154,18 @@ test.skipIf(!HAS_REDIS)("the commands import a Redis, and name a key that does n
 });
 
 test.skipIf(!HAS_REDIS)("redis-cli publishes to a subscriber, and runs a script", async () => {
-  const [subscribe, publish] = terminal.commandsOf("docs/redis-pubsub.md", 2);
+  const [subscribe, publish] = terminal.commandsOf("docs/redis.md#pubsub", 2);
   await using subscriber = terminal.start(subscribe);
   await expect.poll(() => terminal.shell(publish)).toBe("1\n");
   await expect.poll(() => subscriber.printed()).toContain("message\nnews\nhello\n");
 
   await terminal.shell("redis-cli set visits 1");
-  expect(await terminal.shell(terminal.commandsOf("docs/redis-scripts.md", 1)[0])).toBe("6\n");
+  expect(await terminal.shell(terminal.commandsOf("docs/redis.md#lua-scripts", 1)[0])).toBe("6\n");
 });
 
-test("the last examples stop the cluster, and delete its data", async () => {
-  await runShell(inDocs(...(HAS_REDIS ? ["redis"] : []), "local-cluster").flatMap(examplesOf));
-  expect(fs.existsSync(path.join(folder, "data/up"))).toBe(false);
+test.skipIf(!HAS_REDIS)("the last example writes through the Redis port, and stops the cluster", async () => {
+  await runShell(examplesOf("docs/redis.md"));
+  await expect(terminal.shell("holdfast status")).rejects.toThrow(/holdfast status/);
 });
 
 test("every code block says whether it can run", () => {

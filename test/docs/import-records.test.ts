@@ -1,4 +1,4 @@
-// Follows import-records.md with a real SQLite database, in a time zone that is not UTC.
+// Follows the import of records.md with a real SQLite database, in a time zone that is not UTC.
 import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
@@ -6,7 +6,8 @@ import { expect, test } from "vitest";
 import { HAS_PACKAGES, PACKAGES } from "../clients/packages.ts";
 import { examplesOf, ROOT, Terminal } from "./terminal.ts";
 
-const PAGE = "docs/import-records.md";
+const PAGE = "docs/records.md";
+const EXAMPLES = examplesOf(`${PAGE}#import-records`);
 const HAS_SQLITE = spawnSync("sqlite3", ["--version"]).error === undefined;
 
 const TABLE = `
@@ -33,9 +34,9 @@ const found = ["ann", "bob", "cy"].map((name) => users.find("email", { email: na
 console.log(JSON.stringify([await Promise.all(found), await users.check()]));
 await kv.close();`;
 
-const [SCHEMAS = "", START = "", SCRIPT = ""] = examplesOf(PAGE)
-  .filter(({ language }) => language === "ts")
-  .map(({ text }) => text.replace("./schemas.ts", "./schemas.mjs")); // Node.js 20 runs no TypeScript
+const [SCHEMAS = "", START = "", SCRIPT = ""] = EXAMPLES.filter(({ language }) => language === "ts").map(({ text }) =>
+  text.replace("./schemas.ts", "./schemas.mjs"),
+); // Node.js 20 runs no TypeScript
 
 /** Writes the page's files, and runs the application's start with these lines. */
 function runApplication(terminal: Terminal, lines: string): Promise<string> {
@@ -55,7 +56,7 @@ test.skipIf(!HAS_PACKAGES || !HAS_SQLITE).for(["csv", "json"])("SQLite moves as 
   await using terminal = await openProject();
   await runApplication(terminal, "await kv.close();");
   await terminal.run("sqlite3", ["app.db", TABLE]);
-  const asCsv = examplesOf(PAGE).find(({ language }) => language === "sh")?.text ?? "";
+  const asCsv = EXAMPLES.find(({ language }) => language === "sh")?.text ?? "";
   const [dump = ""] = /sqlite3 -json[^`]+/.exec(fs.readFileSync(path.join(ROOT, PAGE), "utf8")) ?? [];
   const script = format === "csv" ? asCsv : asCsv.replace(/^[^>]+/, dump).replaceAll(".csv", ".json");
   expect(await terminal.shell(`export TZ=America/Denver\n${script}`)).toBe(

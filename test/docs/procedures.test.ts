@@ -58,8 +58,8 @@ describe("one cluster", () => {
   beforeAll(async () => void (terminal = await Terminal.open()));
   afterAll(() => terminal[Symbol.asyncDispose]());
 
-  test("zones.md: three nodes join, each in its zone", async () => {
-    const [a, b, c] = terminal.commandsOf("docs/zones.md", 3);
+  test("operations.md: three nodes join, each in its zone", async () => {
+    const [a, b, c] = terminal.commandsOf("docs/operations.md#zones", 3);
     await startLeader();
     await start("A", a);
     await expectNodes("A");
@@ -144,8 +144,8 @@ describe("one cluster", () => {
 
 test("operations.md: a coordinator with a shell adds a node that was started by hand", async () => {
   await using terminal = await Terminal.open();
-  const [node, coordinator] = terminal.commandsOf("docs/operations.md#the-programs", 2);
-  const session = terminal.withOwnPorts(examplesOf("docs/operations.md#the-programs").at(-1)?.text ?? "");
+  const [node, coordinator] = terminal.commandsOf("docs/operations.md#start-processes-by-hand", 2);
+  const session = terminal.withOwnPorts(examplesOf("docs/operations.md#start-processes-by-hand").at(-1)?.text ?? "");
   const [, typed = "", ...answers] = session.split("\n");
   await startServer(terminal, node);
   const ports = terminal.withOwnPorts("--port 7401 --http 8001");
@@ -175,7 +175,7 @@ test("disks.md: a closed store is verified, salvaged and compacted", async () =>
   expect((await kv.get("apple"))?.text()).toBe("123");
 });
 
-describe.skipIf(!hasEtcd)("etcd.md", () => {
+describe.skipIf(!hasEtcd)("operations.md, with etcd", () => {
   afterEach(() => closeEtcd());
 
   /** @param options What the node and the commands need to reach the coordinator. */
@@ -188,14 +188,14 @@ describe.skipIf(!hasEtcd)("etcd.md", () => {
 
   test("a coordinator keeps the cluster state in etcd", async () => {
     await using terminal = await Terminal.open();
-    const [plain] = terminal.commandsOf("docs/etcd.md", 2);
+    const [plain] = terminal.commandsOf("docs/operations.md#the-cluster-state-in-etcd", 2);
     await expectCluster(terminal, await EtcdProcess.start(1), plain);
   });
 
   test("also with TLS and a user", async () => {
     await using terminal = await Terminal.open();
     using authority = new Authority();
-    const [, secure = ""] = terminal.commandsOf("docs/etcd.md", 2);
+    const [, secure = ""] = terminal.commandsOf("docs/operations.md#the-cluster-state-in-etcd", 2);
     const etcd = await EtcdProcess.start(1, authority.issue());
     await etcd.addUser({ name: "holdfast", password: "secret" }, "orders");
     const { ca, cert, key } = authority.issue(undefined, "/O=holdfast"); // without a common name

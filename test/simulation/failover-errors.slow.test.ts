@@ -73,7 +73,7 @@ describe.each(Object.entries(FAULTS))(`with the leader %s (seed ${SEED})`, (_nam
     const cluster = new ScriptedCluster(SEED, new Set(), { readCache: true });
     const { world } = cluster;
     const problems = await withDefaults(cluster, async () => {
-      // known-limitations.md: a write that this leader refuses cannot follow a later, unknown one.
+      // docs/guarantees.md: a write that this leader refuses cannot follow a later, unknown one.
       const kinds = Object.keys(EVERYDAY_CALLS).filter(
         (kind) => fault !== secludeLeader || !kind.endsWith("times out"),
       );

@@ -1,5 +1,5 @@
 // PUBLISH, SUBSCRIBE and their relatives. The leader relays messages between all ports, and stores
-// nothing (docs/redis-pubsub.md).
+// nothing ("Pub/sub" in docs/redis.md).
 import type { SubscriptionKind } from "../../../shared/client/pubsub/channels.ts";
 import type { Args } from "../arguments.ts";
 import { RedisError, type Reply } from "../resp.ts";
