@@ -378,6 +378,9 @@ export const BANNER = [
   "Commands: addnode <id> <port>, removenode <id>, put <k> <v>, get <k>, del <k>, setreplica <N>, show, stats, exit",
 ] as const;
 
+/** The names in the banner. `help` lists these commands first, and not again in their groups. */
+const BASICS: readonly string[] = BANNER[1].match(/(?<=[:,] )\w+/g) ?? [];
+
 const GROUPS: readonly (readonly [group: CommandGroup, title: string])[] = [
   ["data", "Data"],
   ["applications", "Applications"],
@@ -411,8 +414,12 @@ export function helpLines(commands: readonly CommandSpec[], style: Style): strin
   const shortUsage = (command: CommandSpec): string =>
     usageLine({ ...command, options: [] }).replace("one|quorum|all", "level");
   const width = Math.max(...commands.map((command) => shortUsage(command).length)) + 2;
-  const lines = GROUPS.flatMap(([group, title]) => {
-    const listed = commands.filter((command) => command.group === group);
+  const others = commands.filter(({ name }) => !BASICS.includes(name));
+  const sections = [
+    { title: "Basics", listed: BASICS.flatMap((name) => commandNamed(name, commands) ?? []) },
+    ...GROUPS.map(([group, title]) => ({ title, listed: others.filter((command) => command.group === group) })),
+  ];
+  const lines = sections.flatMap(({ title, listed }) => {
     if (listed.length === 0) return [];
     return [
       style.bold(title),

@@ -277,6 +277,14 @@ describe("help", () => {
     ]);
   });
 
+  test("it begins with the commands of the banner, in their order", () => {
+    const names = ["addnode", "removenode", "put", "get", "del", "setreplica", "show", "stats", "exit"];
+    const [firstGroup = ""] = helpLines(COMMANDS, PLAIN)
+      .join("\n")
+      .split(/\n(?=\S)/);
+    expect(firstGroup.match(/(?<=^ {2})\w+/gm)).toEqual(names);
+  });
+
   test("every command is listed once, and its help has the usage and an example", () => {
     const lines = helpLines(COMMANDS, PLAIN);
     for (const line of lines) expect(line.length, line).toBeLessThanOrEqual(80);
