@@ -1,4 +1,4 @@
-// Runs the examples of the documentation in order. The README starts the cluster for all of them.
+// Runs the examples of the documentation in order, on one cluster.
 //
 // Pages are grouped into chapters, so that the compiler starts only once for each. The `sh` blocks
 // of a chapter are one script, which must not fail. `curl` fails if the answer is an error. The
@@ -56,6 +56,8 @@ beforeAll(async () => {
   terminal.writeCommand("bin/redis-cli", `PATH=\${PATH#*:} exec redis-cli -e -p ${terminal.withOwnPorts("6379")} "$@"`);
   fs.writeFileSync(path.join(folder, "photo.png"), Buffer.from([137, 80, 78, 71, 0, 255]));
   fs.writeFileSync(path.join(folder, ".curlrc"), "silent\nshow-error\nfail-with-body\n");
+  // The state after the README's session, which first-steps.test.ts runs.
+  await terminal.shell("./runtime up --detach; ./runtime put apple 123");
 });
 
 afterAll(() => terminal[Symbol.asyncDispose]());
