@@ -9,19 +9,33 @@ import { expect, test } from "vitest";
 import { ownVersion } from "../../shared/process/command-line.ts";
 import { HAS_PACKAGES, PACKAGES } from "../clients/packages.ts";
 import { longTest } from "../support/long.ts";
-import { examplesOf, programOf, ROOT, Terminal } from "./terminal.ts";
+import { examplesOf, ROOT, type Running, Terminal } from "./terminal.ts";
+import { HAS_SCRIPT, TypedShell } from "./typed-shell.ts";
 import { madePatient } from "../support/patient.ts";
 import { soon } from "../support/polling.ts";
 import { freePort } from "../support/ports.ts";
 
-const FIRST_LINES = examplesOf("README.md")[0]?.text ?? "";
-const APP = programOf("README.md").text;
-const PRINTED = "hello\ncoffee\n";
+const README = fs.readFileSync(path.join(ROOT, "README.md"), "utf8");
+const BLOCKS = examplesOf("README.md").map(({ text }) => text);
+/** The second block installs the package, which a long test does. */
+const [SESSION = "", , CONNECTING = "", OPENING = "", ...RECORDS] = BLOCKS;
+const APP = OPENING + RECORDS.join("");
+const PRINTED = claimsOf(APP);
 const FIRST_PAGES = ["install", "embedded", "client", "collections", "grow"];
 const GROW = examplesOf("docs/grow.md");
 const DIFF = GROW.find(({ text }) => text.startsWith("- "))?.text ?? "";
 const WITH_OPEN = DIFF.match(/(?<=^- ).*/gm) ?? [];
 const WITH_CONNECT = DIFF.match(/(?<=^\+ ).*/gm) ?? [];
+
+/** What the comments after `console.log` say that a program prints. */
+function claimsOf(program: string): string {
+  return program.match(/(?<=^console\.log\(.*; \/\/ ).*\n/gm)?.join("") ?? "";
+}
+
+/** The README's code spans that match as a whole. */
+function commandsInText({ source }: RegExp): string[] {
+  return README.match(new RegExp(`(?<=\`)${source}(?=\`)`, "g")) ?? [];
+}
 
 function runApp(terminal: Terminal, program: string): Promise<string> {
   fs.writeFileSync(path.join(terminal.folder, "app.mjs"), madePatient(program));
@@ -65,34 +79,70 @@ test.skipIf(!HAS_PACKAGES)("the application at their end runs with open, and the
   await serve(tracker, requests.replaceAll("Login", "Logo"));
 });
 
-test("the README begins with a program of four lines, which ends by itself", async () => {
+test.skipIf(!HAS_SCRIPT)("the README's `up` opens a shell, and `exit` ends the cluster", async () => {
   await using terminal = await Terminal.open();
-  expect(FIRST_LINES.trimEnd().split("\n")).toHaveLength(4);
-  expect(await runApp(terminal, FIRST_LINES)).toBe("hello\n");
+  const shell = await TypedShell.start(terminal, commandsInText(/\.\/runtime up/)[0] ?? "false");
+  await soon(async () => expect(await shell.type("stats")).toContain("Nodes: 3\n"));
+  await shell.exit();
+  await expect(terminal.shell("./runtime stats")).rejects.toThrow();
 });
 
-test.skipIf(!HAS_PACKAGES)("the README's program grows into a cluster, and goes back to open", async () => {
+test.skipIf(!HAS_SCRIPT)("the README's session prints what it shows", async () => {
+  await using terminal = await Terminal.open();
+  const nodeCommands = commandsInText(/\.\/node_server \d+/).map((command) => terminal.withOwnPorts(command));
+  const startNode = async (command?: string): Promise<Running> => {
+    const node = terminal.start(command);
+    await soon(() => expect(node.printed()).toContain("listening"));
+    return node;
+  };
+  const [, nodeB] = await Promise.all(nodeCommands.map(startNode));
+  // The patient timeout would take a minute to find the node down.
+  const options = terminal.withOwnPorts("--port 7401 --http 8001 --election-timeout 3000");
+  const shell = await TypedShell.start(terminal, `${commandsInText(/\.\/runtime/)[0]} ${options}`);
+
+  const [before = "", after = ""] = terminal.withOwnPorts(SESSION).split(/^# Now kill node B with Ctrl-C.*\n/m);
+  await shell.replay(before);
+  await nodeB?.stop("SIGINT");
+  await shell.replay(after);
+  expect(await runApp(terminal, terminal.withOwnPorts(CONNECTING))).toBe(claimsOf(CONNECTING));
+
+  await startNode(nodeCommands[1]);
+  await soon(async () => expect(await shell.type("show")).toMatch(/^ {2}B .*keys=1\)$/m));
+  expect(await shell.type(commandsInText(/removenode \w+/)[0] ?? "")).toContain("Node removed: B");
+});
+
+test("the README's program with open ends by itself", async () => {
+  await using terminal = await Terminal.open();
+  expect(await runApp(terminal, OPENING)).toBe(claimsOf(OPENING));
+});
+
+test.skipIf(!HAS_PACKAGES)("the README's records grow into a cluster, and go back to open", async () => {
   await using terminal = await Terminal.open();
   fs.symlinkSync(path.join(PACKAGES, "zod"), path.join(terminal.folder, "node_modules/zod"));
-  const [, , up, read] = terminal.commandsOf("README.md", 4);
   const [grow, , ...back] = terminal.commandsOf("docs/grow.md", 11).slice(0, 6);
-  expect(up).toBe(grow);
   expect(await runApp(terminal, APP)).toBe(PRINTED);
 
   expect(await terminal.shell(`${grow} 2>&1`)).toContain("The store is now a cluster, with 3 copies on 3 nodes.");
-  expect(await terminal.shell(read)).toContain('1 {"sold":"tea"}');
   await expect.poll(() => terminal.shell("npx holdfast status --json")).toMatch(/"standbys":\[[^\]]/);
-  expect(await runApp(terminal, withLines(APP, WITH_OPEN, WITH_CONNECT))).toBe(PRINTED);
+  expect(await runApp(terminal, `${withLines(APP, WITH_OPEN, WITH_CONNECT)}await kv.close();`)).toBe(PRINTED);
 
   await terminal.shell(back.join("\n"));
-  const counts = 'console.log(await mails.count(), await orders.count("byUser", { user: "eve" }));';
-  expect(await runApp(terminal, APP.replace("await mails.close();", `${counts} $&`))).toBe(`${PRINTED}3 3\n`);
+  const count = 'console.log(await orders.count("byUser", { user: "ann" }));';
+  expect(await runApp(terminal, APP + count)).toBe(`${PRINTED}3\n`);
+});
+
+test("the README's figures are those of performance.md", () => {
+  const figures = README.match(/\b\d+,\d00\b|\b[\d.]+ s in the median/g) ?? [];
+  expect(figures).toHaveLength(5);
+  const measured = fs.readFileSync(path.join(ROOT, "docs/performance.md"), "utf8");
+  const rows = measured.match(/^\| (?:(?:put|get), 256 in flight|the leader's process dies) \|.*/gm)?.join("\n");
+  for (const figure of figures) expect(rows).toContain(` ${figure}`);
 });
 
 longTest("a store in another directory grows where it is", async () => {
   await using terminal = await Terminal.open();
   const [, grow = ""] = terminal.commandsOf("docs/grow.md", 11);
-  await runApp(terminal, FIRST_LINES.replace("./data", "./shop"));
+  await runApp(terminal, OPENING.replace("./data", "./shop"));
   await terminal.shell(grow.replace("/var/lib/shop", `${terminal.folder}/shop`));
   expect(fs.lstatSync(path.join(terminal.folder, "data/up")).isSymbolicLink()).toBe(true);
   expect(await terminal.shell("npx holdfast get greeting")).toContain("hello");
@@ -115,7 +165,7 @@ const IN_APPLICATION = "mkdir ../shop; cd ../shop; npm init -y";
 
 longTest("the README installs the package, and its program runs", async () => {
   await using terminal = await Terminal.open();
-  const [pack, install] = terminal.commandsOf("README.md", 4);
+  const [pack, install] = terminal.commandsOf("README.md", 2);
   fs.writeFileSync(path.join(terminal.folder, "app.mjs"), APP);
   expect(await inClone(terminal, [pack, install, "mv ../app.mjs .", "node app.mjs"])).toContain(PRINTED);
 });
