@@ -1,9 +1,13 @@
 // A new user's way through the README and the first five pages, with the commands of the pages.
+// The lines that the architecture page sends by hand run within the README's session.
 //
 // Only the long tests run npm, because it downloads and builds. They install the last commit.
 import { execFile } from "node:child_process";
+import { once } from "node:events";
 import fs from "node:fs";
+import net from "node:net";
 import path from "node:path";
+import { createInterface } from "node:readline";
 import { promisify } from "node:util";
 import { expect, test } from "vitest";
 import { ownVersion } from "../../shared/process/command-line.ts";
@@ -35,6 +39,21 @@ function claimsOf(program: string): string {
 /** The README's code spans that match as a whole. */
 function commandsInText({ source }: RegExp): string[] {
   return README.match(new RegExp(`(?<=\`)${source}(?=\`)`, "g")) ?? [];
+}
+
+/** Sends the lines of the architecture page as `nc` does, and expects the answers that it shows. */
+async function sendByHand(terminal: Terminal): Promise<void> {
+  const exchanges = examplesOf("docs/internals/architecture.md").filter(({ language }) => language === "console");
+  expect(exchanges).not.toEqual([]);
+  for (const { text } of exchanges) {
+    const [, port = "", request = "", shown] = /^\$ nc 127.0.0.1 (\d+)\n(.*\n)(.*)\n$/.exec(text) ?? [];
+    const socket = net.connect(Number(terminal.withOwnPorts(port)), "127.0.0.1");
+    socket.write(request);
+    const [answer] = (await once(createInterface(socket), "line")) as [string];
+    socket.destroy();
+    // The id is random, and the version is higher if the put was repeated.
+    expect(answer.replace(/(?<="operation":")[^"]+/, "…").replace(/(?<=\[1,|"1\.)\d+/, "1")).toBe(shown);
+  }
 }
 
 function runApp(terminal: Terminal, program: string): Promise<string> {
@@ -102,6 +121,7 @@ test.skipIf(!HAS_SCRIPT)("the README's session prints what it shows", async () =
 
   const [before = "", after = ""] = terminal.withOwnPorts(SESSION).split(/^# Now kill node B with Ctrl-C.*\n/m);
   await shell.replay(before);
+  await sendByHand(terminal);
   await nodeB?.stop("SIGINT");
   await shell.replay(after);
   expect(await runApp(terminal, terminal.withOwnPorts(CONNECTING))).toBe(claimsOf(CONNECTING));
