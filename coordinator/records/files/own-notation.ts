@@ -2,11 +2,12 @@
 // only guesses.
 import { storedDateOf } from "../../../shared/client/collections/values/dates.ts";
 import { isSameJson } from "../../../shared/client/collections/values/trees.ts";
-import { hasZone } from "./dates.ts";
 import type { FieldType } from "./rows.ts";
 
 /** No transform is meant for it, so it shows what the field makes of any text. */
 const NONSENSE = "\u2603";
+/** By form, such as 0000-00-00. A trial for each cell would slow the check by a quarter. */
+const OWN_DATE_FORMS = new WeakMap<FieldType, Map<string, boolean>>();
 
 /** Whether a transform reads the text, such as "$5", or "N/A" as null. */
 export function isOwnNotation(text: string, { outputOf, accepts }: FieldType): boolean {
@@ -21,10 +22,14 @@ export function isOwnNotation(text: string, { outputOf, accepts }: FieldType): b
  * Whether a transform makes this date of the text, and not `new Date(text)`. Then it knows more than
  * the import, such as the time zone. A number is left to the import, which finds its unit.
  */
-export function isOwnDate(text: string, date: unknown, { outputOf }: FieldType): boolean {
+export function isOwnDate(text: string, date: unknown, field: FieldType): boolean {
+  const { outputOf } = field;
   if (!outputOf || typeof date !== "string" || !Number.isNaN(Number(text))) return false;
-  if (hasZone(text) && date === storedDateOf(text)) return false;
-  return !withLateDate(text, outputOf).wasParsed && date !== outputOf(NONSENSE);
+  const forms = OWN_DATE_FORMS.get(field) ?? new Map<string, boolean>();
+  const form = text.replace(/\d/g, "0");
+  const isOwn = forms.get(form) ?? (!withLateDate(text, outputOf).wasParsed && date !== outputOf(NONSENSE));
+  OWN_DATE_FORMS.set(field, forms.set(form, isOwn));
+  return isOwn;
 }
 
 /** In some time zones, a transform gives the same date as a coercion. Only that follows `Date`. */
