@@ -1,4 +1,4 @@
-// The commit of the README: it stores an order, queues its job, and adds a message to a stream.
+// One commit that stores an order, queues its job, and adds a message to a stream.
 //
 // Each process has a user of its own, so the processes share only the queue and the stream. No
 // worker takes the jobs, because its transactions would compete for the cores.
