@@ -65,20 +65,18 @@ function draw(input) {
 function painted(svg, colors) {
   const frame = colors.at(-1);
   const [, last = "0"] = /to\{transform:translateX\((-\d+)px\)/.exec(svg) ?? [];
-  return (
-    COLORS.reduce((text, color, index) => text.replaceAll(color, colors[index] ?? ""), svg)
-      .replace(/width="([\d.]+)" height="([\d.]+)">/, 'width="$1" height="$2" viewBox="0 0 $1 $2">')
-      .replace(/<rect width="([\d.]+)" height="([\d.]+)" rx="0" ry="0"/, (_rect, width, height) => {
-        return `<rect x=".5" y=".5" width="${width - 1}" height="${height - 1}" rx="8" stroke="${frame}"`;
-      })
-      // Where nothing may move, the last picture is shown.
-      .replace("</style>", "@media(prefers-reduced-motion:reduce){g{animation:none!important}}</style>")
-      .replace('<g style="animation', `<g transform="translate(${last})" style="animation`)
-      .replace(/font-family="[^"]*"/, `font-family="${FONTS}"`)
-      .replace(/<text ([^>]*)>([^<]{2,})</g, (_text, attributes, words) => {
-        // Fonts differ in width: without this, bars of two colours would overlap or leave a gap.
-        const length = (words.length * CHARACTER).toFixed(3);
-        return `<text ${attributes} textLength="${length}" lengthAdjust="spacingAndGlyphs">${words}<`;
-      })
-  );
+  return COLORS.reduce((text, color, index) => text.replaceAll(color, colors[index] ?? ""), svg)
+    .replace(/width="([\d.]+)" height="([\d.]+)">/, 'width="$1" height="$2" viewBox="0 0 $1 $2">')
+    .replace(/<rect width="([\d.]+)" height="([\d.]+)" rx="0" ry="0"/, (_rect, width, height) => {
+      return `<rect x=".5" y=".5" width="${width - 1}" height="${height - 1}" rx="8" stroke="${frame}"`;
+    })
+    // Where nothing may move, the last picture is shown.
+    .replace("</style>", "@media(prefers-reduced-motion:reduce){g{animation:none!important}}</style>")
+    .replace('<g style="animation', `<g transform="translate(${last})" style="animation`)
+    .replace(/font-family="[^"]*"/, `font-family="${FONTS}"`)
+    .replace(/<text ([^>]*)>([^<]{2,})</g, (_text, attributes, words) => {
+      // Fonts differ in width: without this, bars of two colours would overlap or leave a gap.
+      const length = (words.length * CHARACTER).toFixed(3);
+      return `<text ${attributes} textLength="${length}" lengthAdjust="spacingAndGlyphs">${words}<`;
+    });
 }
