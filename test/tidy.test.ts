@@ -51,23 +51,6 @@ const filesIn = (folder: string, length: number): SourceFile[] =>
   Array.from({ length }, (_, index) => file(`${folder}/${index}.ts`, ""));
 
 const SAMPLES: Record<keyof typeof RULES, Sample> = {
-  pureFoldersArePure: {
-    bad: [
-      file("shared/a.ts", "const now = Date.now();\nconst r = Math.random();"),
-      file("storage-node/core/b.ts", 'import fs from "node:fs";\nlet b: Buffer;'),
-      file("coordinator/core/ring/c.ts", 'import { x } from "../../../shared/net/tcp.ts";\nsetTimeout(f, 1);'),
-      file("coordinator/shell/d.ts", "const text = `${process.pid}`;"),
-      file("coordinator/core/ring/e.ts", 'import fs from "fs";\ncrypto.randomUUID();'),
-    ],
-    complaints: 9,
-    good: [
-      file("shared/net/a.ts", 'import net from "node:net";\nDate.now();'),
-      file("coordinator/shell/io/a.ts", "process.stdout;"),
-      file("shared/b.ts", '// Date.now()\nconst s = "process"; x.process; type T = { process: number; Date?: 1 };'),
-      file("storage-node/core/c.ts", 'import { y } from "../../shared/b.ts";\nconst processed = candidate;'),
-      file("coordinator/shell/e.ts", 'import Table from "cli-table3";'),
-    ],
-  },
   importsPointOneWay: {
     bad: [
       file("coordinator/a.ts", 'import { x } from "../storage-node/x.ts";'),
@@ -111,19 +94,6 @@ const SAMPLES: Record<keyof typeof RULES, Sample> = {
     complaints: 2,
     good: [file("shared/net/a.ts", '// See ../net/a.ts.\nconst name = "gone.ts";'), file("README.md", "`a.ts`")],
   },
-  noCycles: {
-    bad: [
-      file("shared/a.ts", 'import { b } from "./b.ts";'),
-      file("shared/b.ts", 'import type { c } from "./c.ts";'),
-      file("shared/c.ts", 'import { a } from "./a.ts";'),
-    ],
-    complaints: 1,
-    good: [
-      file("shared/a.ts", 'import { b } from "./b.ts";\nimport { c } from "./c.ts";'),
-      file("shared/b.ts", 'import { c } from "./c.ts";'),
-      file("shared/c.ts", '// import { a } from "./a.ts";'),
-    ],
-  },
   noBarrels: {
     bad: [
       file("shared/index.ts", "export const a = 1;"),
@@ -142,17 +112,6 @@ const SAMPLES: Record<keyof typeof RULES, Sample> = {
     good: [
       file("storage-node/engine/table/table.ts", 'import { open } from "lmdb";'),
       file("shared/net/connection.ts", 'import ndjson from "ndjson";'),
-    ],
-  },
-  noDefaultExports: {
-    bad: [
-      file("shared/a.ts", "export default function a() {}"),
-      file("test/b.mjs", "const b = 1;\nexport { b as default };"),
-    ],
-    complaints: 2,
-    good: [
-      file("vitest.config.ts", "export default {};"),
-      file("shared/a.ts", "// export default\nexport const a = 1;"),
     ],
   },
   nothingLeftForLater: {

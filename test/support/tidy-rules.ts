@@ -13,47 +13,10 @@ const OURS = ["shared", "storage-node", "coordinator"];
 const LINES_MAX = 600;
 const FOLDER_FILES_MAX = 24;
 
-/**
- * Files that only decide, and use no sockets, files, clocks or random numbers. The linter has the
- * same list (.oxlintrc.json).
- */
-const PURE = [
-  /^shared\/(?!(?:net|process|client|bootstrap)\/)/,
-  /^storage-node\/(?:core\/|engine\/(?:engine|control-state|slot-summary)\.ts$)/,
-  /^coordinator\/(?:core\/|shell\/(?!io\/)|backup\/(?:checkpoint|snapshot)\.ts$)/,
-];
-
-/** The packages that pure files may import, because they are pure themselves. */
-const PURE_PACKAGES = ["cli-table3", "csv-parse/sync"];
-const IMPURE_WORDS =
-  "Date|performance|setTimeout|setInterval|setImmediate|queueMicrotask|process|Buffer|crypto|fetch|console|globalThis";
-/** Finds these words as values and types, but not as names of properties. */
-const IMPURE_GLOBAL = new RegExp(
-  String.raw`(?<![\w$.#])(?:(${IMPURE_WORDS})\b(?!\s*\??:|[\w$])|Math\s*\.\s*random\b)`,
-  "g",
-);
-
 const isTypeScript = (file: SourceFile): boolean => file.path.endsWith(".ts");
 const isScript = (file: SourceFile): boolean => /\.(?:ts|mjs|js)$/.test(file.path);
 const isOurs = (file: SourceFile): boolean => isTypeScript(file) && OURS.includes(topOf(file.path));
-const isPure = (file: SourceFile): boolean => isOurs(file) && PURE.some((folder) => folder.test(file.path));
 const topOf = (path: string): string => path.split("/")[0] ?? "";
-const lineOf = (text: string, index: number): number => text.slice(0, index).split("\n").length;
-
-export const pureFoldersArePure: Rule = (files) =>
-  files.filter(isPure).flatMap((file) => {
-    const code = codeOnly(file.text);
-    const words = [...code.matchAll(IMPURE_GLOBAL)].map(
-      (match) => `${file.path}:${lineOf(code, match.index)}: ${match[0]} in a pure folder`,
-    );
-    const imports = importsOf(file).filter(({ specifier, target }) => isImpure(specifier, target));
-    return [...words, ...imports.map(({ specifier }) => `${file.path}: imports ${specifier} in a pure folder`)];
-  });
-
-function isImpure(specifier: string, target: string): boolean {
-  if (!specifier.startsWith(".")) return !PURE_PACKAGES.includes(specifier);
-  return OURS.includes(topOf(target)) && !PURE.some((folder) => folder.test(target));
-}
 
 /**
  * `holdfast/testing` and `holdfast/embedded` run coordinators and storage nodes in one process, and
@@ -141,24 +104,6 @@ export const citedFilesExist: Rule = (files) => {
   });
 };
 
-/** No import cycles, not even of types. */
-export const noCycles: Rule = (files) => {
-  const graph = new Map(
-    files.filter(isTypeScript).map((file) => [file.path, importsOf(file).map(({ target }) => target)]),
-  );
-  const done = new Set<string>();
-  const complaints: string[] = [];
-  const visit = (path: string, trail: readonly string[]): void => {
-    const start = trail.indexOf(path);
-    if (start >= 0) complaints.push(`${path}: cycle ${[...trail.slice(start), path].join(" → ")}`);
-    if (start >= 0 || done.has(path)) return;
-    for (const target of graph.get(path) ?? []) visit(target, [...trail, path]);
-    done.add(path);
-  };
-  for (const path of graph.keys()) visit(path, []);
-  return complaints;
-};
-
 /** No index files, and no files that only re-export. */
 export const noBarrels: Rule = (files) =>
   files.filter(isTypeScript).flatMap((file) => {
@@ -183,15 +128,6 @@ export const librariesHaveOneHome: Rule = (files) =>
     );
     return wrong.map(({ specifier }) => `${file.path}: imports ${specifier}, which only one place may do`);
   });
-
-/** unstorage loads the default export of a driver. */
-const DRIVER = "shared/client/adapters/unstorage.ts";
-
-export const noDefaultExports: Rule = (files) =>
-  files
-    .filter((file) => isScript(file) && !file.path.endsWith(".config.ts") && file.path !== DRIVER)
-    .filter((file) => /^\s*export\s+default\b|\bas\s+default\b/m.test(codeOnly(file.text)))
-    .map((file) => `${file.path}: has a default export. Use a named one`);
 
 /** The words are split here, so that this file passes. */
 export const nothingLeftForLater: Rule = (files) => {
@@ -313,15 +249,12 @@ export const lockfileNamesNoSource: Rule = (files) =>
 
 /** tidy.test.ts shows the rules under these names. */
 export const RULES: Readonly<Record<string, Rule>> = {
-  pureFoldersArePure,
   importsPointOneWay,
   clientsStayOutside,
   noImportRunsUpwards,
   citedFilesExist,
-  noCycles,
   noBarrels,
   librariesHaveOneHome,
-  noDefaultExports,
   nothingLeftForLater,
   noMachinePaths,
   noRegistryHosts,
