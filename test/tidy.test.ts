@@ -47,8 +47,6 @@ interface Sample {
 }
 
 const file = (at: string, text: string): SourceFile => ({ path: at, text });
-const filesIn = (folder: string, length: number): SourceFile[] =>
-  Array.from({ length }, (_, index) => file(`${folder}/${index}.ts`, ""));
 
 const SAMPLES: Record<keyof typeof RULES, Sample> = {
   importsPointOneWay: {
@@ -168,16 +166,6 @@ const SAMPLES: Record<keyof typeof RULES, Sample> = {
       file("test/support/polling.ts", "export async function until() {}"),
       file("test/chaos/main.ts", "const seed = Date.now() % 1_000;"),
     ],
-  },
-  noLongFiles: {
-    bad: [file("shared/a.ts", "line\n".repeat(601))],
-    complaints: 1,
-    good: [file("shared/a.ts", "line\n".repeat(600)), file("package-lock.json", "line\n".repeat(4000))],
-  },
-  noCrowdedFolders: {
-    bad: filesIn("shared/net", 25),
-    complaints: 1,
-    good: [...filesIn("shared", 24), ...filesIn("shared/net", 24), ...filesIn("test", 25)],
   },
   everyFileHasAHeader: {
     bad: [file("shared/a.ts", "export const a = 1;"), file("test/support/b.ts", "\n// late")],

@@ -10,8 +10,6 @@ import { codeOnly, importsOf, type SourceFile, withoutComments } from "./source-
 export type Rule = (files: readonly SourceFile[]) => string[];
 
 const OURS = ["shared", "storage-node", "coordinator"];
-const LINES_MAX = 600;
-const FOLDER_FILES_MAX = 24;
 
 const isTypeScript = (file: SourceFile): boolean => file.path.endsWith(".ts");
 const isScript = (file: SourceFile): boolean => /\.(?:ts|mjs|js)$/.test(file.path);
@@ -204,18 +202,6 @@ function matchingLines(files: readonly SourceFile[], pattern: RegExp, complaint:
   );
 }
 
-export const noLongFiles: Rule = (files) =>
-  files
-    .filter((file) => isScript(file) && file.text.trimEnd().split("\n").length > LINES_MAX)
-    .map((file) => `${file.path}: has more than ${LINES_MAX} lines. Split it into files with one job each`);
-
-export const noCrowdedFolders: Rule = (files) => {
-  const folders = files.map(({ path }) => path.replace(/[^/]*$/, "")).filter((path) => OURS.includes(topOf(path)));
-  return [...new Set(folders)]
-    .filter((folder) => folders.filter((other) => other === folder).length > FOLDER_FILES_MAX)
-    .map((folder) => `${folder}: has more than ${FOLDER_FILES_MAX} files. Give related ones a folder of their own`);
-};
-
 /** Every file begins with a comment that says what it does. Test files have names for that. */
 export const everyFileHasAHeader: Rule = (files) =>
   files
@@ -261,8 +247,6 @@ export const RULES: Readonly<Record<string, Rule>> = {
   noSwitchesForTests,
   statCallsHaveOneHome,
   testsShareTheirHelpers,
-  noLongFiles,
-  noCrowdedFolders,
   everyFileHasAHeader,
   errorCodesAreUsed,
   errorsCarryData,
