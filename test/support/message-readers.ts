@@ -19,9 +19,6 @@ const READS_TEXT = new RegExp(
 
 /** For each reason, the files that may, and in how many lines. */
 const ALLOWED: Readonly<Record<string, Readonly<Record<string, number>>>> = {
-  "older servers send no data": {
-    "shared/protocol/old-messages.ts": 1,
-  },
   "the text comes from Node.js, a library, etcd or Redis": {
     "coordinator/embedded/ports.ts": 1,
     "coordinator/http/routes.ts": 1,

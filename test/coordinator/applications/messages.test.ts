@@ -6,7 +6,6 @@ import { createInterface } from "node:readline";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { quoteWord } from "../../../coordinator/shell/parse.ts";
 import { isOutage, rethrow, unreachable } from "../../../shared/client/adapters/bullmq/store/connection.ts";
-import { errorOf } from "../../../shared/client/connection/wire.ts";
 import { errorWithoutPrefix } from "../../../shared/client/requests/prefix.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { parseAddress } from "../../../shared/model/address.ts";
@@ -18,14 +17,13 @@ import { ADMIN, Team } from "./team.ts";
 type Line = Record<string, unknown>;
 
 const HELLO = { op: "hello", protocol: [2, 2] };
-const MISLEADING_KEY = '" would leave the range of 64-bit integers; nothing was changed';
 
 let team: Team;
 
 beforeAll(async () => {
   team = await Team.start({ hasAdminToken: true });
   await team.kv.put("max", String(2n ** 63n - 1n));
-  for (const key of ["text", MISLEADING_KEY]) await team.kv.put(key, "x");
+  await team.kv.put("text", "x");
 });
 afterAll(() => team.close());
 
@@ -56,10 +54,8 @@ describe("released programs find the texts that they match", () => {
     // Redis ports up to 0.6.0 choose the reply of INCR.
     ["overflow", /would leave the range/, asAdmin({ op: "increment", key: "max" })],
     ["overflow", /would leave the range/, asAdmin(commitOf({ op: "increment", key: "max" }))],
-  ])("%s is also the reason, and is known without that field", async (expected, text, requests) => {
-    const { reason, ...older } = await answerTo(...requests);
-    expect(older["message"]).toMatch(text);
-    expect([reason, errorOf(older, team.address).details["reason"]]).toEqual([expected, expected]);
+  ])("%s is also the reason", async (reason, text, requests) => {
+    expect(await answerTo(...requests)).toMatchObject({ reason, message: expect.stringMatching(text) as string });
   });
 
   test.each<Line>([
@@ -91,11 +87,6 @@ describe("released programs find the texts that they match", () => {
 });
 
 describe("a key", () => {
-  test("does not pass for a reason", async () => {
-    const { code, details } = errorOf(await answerTo(...asAdmin({ op: "increment", key: MISLEADING_KEY })), "");
-    expect([code, details["reason"]]).toEqual(["NOT_A_NUMBER", undefined]);
-  });
-
   test.each(["plain", "$&", 'a"b\n', "p:plain", "k".repeat(300)])("loses its prefix in errors (%#)", async (key) => {
     const kv = team.kv.prefix("p:");
     await expect(kv.put(key, "x", { ifPresent: true })).rejects.toThrow(`expected "${key}" to`);
