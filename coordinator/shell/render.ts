@@ -20,7 +20,6 @@ import {
   countOf,
   durationText,
   escaped,
-  nodeCommand,
   safeKey,
   safeText,
   shareText,
@@ -42,7 +41,6 @@ export function statusLines(answer: StatusAnswer, style: Style, restartOf?: Rest
   const dead = answer.nodes.filter(({ state }) => state === "down");
   const restart = dead.map(({ id }) => restartOf?.(id)).find((command) => command !== undefined);
   return [
-    ...waitingLines(answer, style, restartOf),
     ...headLines(answer, style),
     ...(answer.nodes.length === 0 ? [] : ["", ...nodeLines(answer.nodes, style)]),
     ...(restart === undefined ? [] : [style.yellow(`To start dead nodes again: ${restart}`)]),
@@ -247,16 +245,6 @@ function liveText({ copies, slotsByLiveCopies }: StatusAnswer, style: Style): re
     .map(({ slots, live }, at) => `${live} in ${at === 0 ? countOf(slots, "slot") : slots}`);
   const paint = fewest < majority(copies) ? style.red : style.yellow;
   return [paint(`live: ${parts.join(", ")}`)];
-}
-
-function waitingLines(answer: StatusAnswer, style: Style, restartOf: RestartCommand | undefined): readonly string[] {
-  if (answer.role !== "waiting") return [];
-  const missing = answer.waitingFor ?? [];
-  return [
-    style.yellow("Waiting for a majority of the voters. Start at least one of these nodes again:"),
-    ...missing.map(({ id, address }) => `  ${id}: ${restartOf?.(id) ?? nodeCommand(address)}`),
-    "",
-  ];
 }
 
 /** A node that is silent for this long is shown in yellow. There are five heartbeats a second. */

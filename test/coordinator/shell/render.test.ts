@@ -144,14 +144,10 @@ describe("status", () => {
   test("status shows voters that do not answer, and slots with too few copies", () => {
     const status = clusterOf(2).status();
     const voters = status.voters.map((voter, index) => ({ ...voter, answers: index === 0 }));
-    const waitingFor = [{ id: "n2", address: "127.0.0.1:5002" }];
-    const text = statusLines({ ...status, voters, underReplicatedSlots: 12, role: "waiting", waitingFor }, PLAIN).join(
-      "\n",
-    );
+    const text = statusLines({ ...status, voters, underReplicatedSlots: 12 }, PLAIN).join("\n");
     expect(text).toContain("no answer from n2; 1 of the 2 needed");
     expect(text).toContain("if they are lost for good, see ./runtime recover --help");
     expect(text).toContain("12 slots under-replicated");
-    expect(text).toContain("n2: ./node_server 5002");
   });
 
   test("copies on nodes that do not answer are not live", () => {
