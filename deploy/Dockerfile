@@ -16,7 +16,6 @@ COPY tsconfig.json tsconfig.build.json runtime node_server ./
 COPY shared shared
 COPY storage-node storage-node
 COPY coordinator coordinator
-COPY test/support/run.mjs test/support/run.mjs
 RUN npm run build && npm prune --omit=dev && find dist -name "*.map" -delete
 
 FROM ${NODE}

@@ -19,7 +19,7 @@ const VITEST = fs.existsSync(NEWEST_VITEST) ? NEWEST_VITEST : path.join(ROOT, "n
 const run = promisify(execFile);
 
 type Build = (root: string, compile: (args: string[]) => Promise<boolean>) => Promise<boolean>;
-const { buildClientPackage } = (await import(path.join(ROOT, "test/support/client-package.mjs"))) as {
+const { buildClientPackage } = (await import(path.join(ROOT, "shared/bootstrap/client-package.mjs"))) as {
   readonly buildClientPackage: Build;
 };
 

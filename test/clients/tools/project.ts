@@ -46,7 +46,7 @@ async function installPackage(): Promise<void> {
   const built = (manifestOf(ROOT).files ?? []).filter((name) => !/[!*]|^dist\/client/.test(name));
   for (const name of ["package.json", "LICENSE", ...built])
     fs.cpSync(path.join(ROOT, name), path.join(installed, name), { recursive: true, filter: isNeeded });
-  const { buildClientPackage } = (await import(path.join(ROOT, "test/support/client-package.mjs"))) as {
+  const { buildClientPackage } = (await import(path.join(ROOT, "shared/bootstrap/client-package.mjs"))) as {
     readonly buildClientPackage: Build;
   };
   await buildClientPackage(installed, async (args) => {

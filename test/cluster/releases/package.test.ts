@@ -31,7 +31,7 @@ let installed = "";
 
 beforeAll(() => {
   buildProgram();
-  run(process.execPath, ["test/support/run.mjs", "package"], ROOT);
+  run(process.execPath, ["shared/bootstrap/scripts.mjs", "package"], ROOT);
   project = mkdtempSync(path.join(os.tmpdir(), "holdfast-package-"));
   installed = install("holdfast", ROOT);
   install("holdfast-client", path.join(ROOT, "dist", "client"));

@@ -46,7 +46,7 @@ let isBuilt = false;
 /** Builds dist/, once in each process. @throws Error with the output of the compiler */
 export function buildProgram(): void {
   if (isBuilt) return;
-  const script = path.join(ROOT, "test/support/run.mjs");
+  const script = path.join(ROOT, "shared/bootstrap/scripts.mjs");
   const { status, stderr } = spawnSync(process.execPath, [script, "build"], { encoding: "utf8" });
   if (status !== 0) throw new Error(`the build failed: ${stderr}`);
   isBuilt = true;

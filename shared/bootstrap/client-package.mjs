@@ -1,8 +1,7 @@
 // Makes the client library for applications: dist/client/ is the package `holdfast-client`, ready
-// for
-// `npm pack ./dist/client`. It has the library twice, as ES modules and as CommonJS, because Jest
-// and many compilers cannot load ES modules with `require`. The package `holdfast` uses the second
-// form.
+// for `npm pack ./dist/client`. It has the library twice, as ES modules and as CommonJS, because
+// Jest and many compilers cannot load ES modules with `require`. The package `holdfast` uses the
+// second form.
 //
 // The entries are those of `exports` in package.json that have a `require`. Those that need the
 // store itself are only compiled here, and `holdfast-client` does not export them.
