@@ -191,14 +191,16 @@ describe("building", () => {
   test("an installed package, which has no sources, is never built", async () => {
     const tree = makeTree();
     await run(tree, "runtime");
-    const { files } = JSON.parse(fs.readFileSync(path.join(tree, "package.json"), "utf8")) as { files: string[] };
     const installed = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-package-"));
     trees.push(installed);
-    for (const file of ["package.json", ...files].filter((name) => fs.existsSync(path.join(tree, name)))) {
+    for (const file of ["package.json", "runtime", "shared/bootstrap", "dist"]) {
       fs.cpSync(path.join(tree, file), path.join(installed, file), { recursive: true });
     }
     write(installed, "coordinator/main.ts", "this does not compile");
     expect(await run(installed, "runtime", ["package"])).toEqual({ code: 7, stdout: "hello package\n", stderr: "" });
+    const hook = [path.join(installed, "shared/bootstrap/scripts.mjs"), "package"];
+    const env = { ...programEnv(), HOLDFAST_SKIP_BUILD: "" };
+    expect(spawnSync(process.execPath, hook, { env, encoding: "utf8" })).toMatchObject({ status: 0, stderr: "" });
   });
 });
 

@@ -3,7 +3,7 @@ import { afterEach, expect, test } from "vitest";
 import type { ConnectionHandlers, NdjsonConnection } from "../../shared/net/connection.ts";
 import { listen, type Listener } from "../../shared/net/listener.ts";
 import { NO_SECURITY } from "../../shared/net/security.ts";
-import { callNode } from "../../storage-node/server.ts";
+import { callNode } from "../../storage-node/call-node.ts";
 import { pauseTimeInStalls } from "../support/fake-time.ts";
 
 const connection = { lineBytesMax: 1024, outputBytesMax: 65_536, requireObjectFirst: false };

@@ -7,7 +7,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { LONG } from "../../support/long.ts";
-import { buildProgram } from "../../support/processes/node-process.ts";
+import { copyPackage } from "../package-copy.ts";
 import { PACKAGES } from "../packages.ts";
 import { SEED } from "../../support/seed.ts";
 
@@ -18,30 +18,17 @@ const NEWEST_VITEST = path.resolve(PACKAGES, "vitest/vitest.mjs"); // only ../ne
 const VITEST = fs.existsSync(NEWEST_VITEST) ? NEWEST_VITEST : path.join(ROOT, "node_modules/vitest/vitest.mjs");
 const run = promisify(execFile);
 
-type Build = (root: string, compile: (args: string[]) => Promise<boolean>) => Promise<boolean>;
-const { buildClientPackage } = (await import(path.join(ROOT, "shared/bootstrap/client-package.mjs"))) as {
-  readonly buildClientPackage: Build;
-};
-
 let project = "";
 
-/** Installs a copy of the package, because another test rebuilds dist/client/. */
 beforeAll(async () => {
-  buildProgram();
   project = fs.realpathSync(fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-runners-")));
   fs.cpSync(import.meta.dirname, project, { recursive: true, filter: (file) => !file.endsWith(".ts") });
   fs.writeFileSync(path.join(project, "package.json"), "{}");
   const installed = path.join(project, "node_modules/holdfast");
-  for (const name of ["package.json", "LICENSE", "dist/bundle", "dist/shared", "dist/coordinator", "dist/storage-node"])
-    fs.cpSync(path.join(ROOT, name), path.join(installed, name), { recursive: true });
+  await copyPackage(installed);
   fs.symlinkSync(path.join(ROOT, "node_modules"), path.join(installed, "node_modules"));
   for (const source of [path.join(ROOT, "node_modules/fast-check"), path.dirname(VITEST)])
     fs.symlinkSync(source, path.join(project, "node_modules", path.basename(source)));
-  await buildClientPackage(installed, async (args) => {
-    const moved = args.map((arg) => (arg.startsWith("dist/") ? path.join(installed, arg) : arg));
-    if (args.includes("commonjs")) await run(path.join(ROOT, "node_modules/.bin/tsc"), moved, { cwd: ROOT });
-    return true;
-  });
 });
 afterAll(() => fs.rmSync(project, { recursive: true, force: true }));
 

@@ -8,18 +8,16 @@ import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, onTestFinished } from "vitest";
-import { buildProgram } from "../../support/processes/node-process.ts";
+import { copyPackage } from "../package-copy.ts";
 import { HAS_PACKAGES, PACKAGES } from "../packages.ts";
 
 const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
 /** Without what vitest sets, such as NODE_ENV and NODE_PATH. */
 const ENVIRONMENT = { PATH: process.env["PATH"], NO_COLOR: "1", NEXT_TELEMETRY_DISABLED: "1" };
 
-type Build = (root: string, compile: (args: string[]) => Promise<boolean>) => Promise<boolean>;
 type Dependencies = Readonly<Record<string, string>>;
 
 interface Manifest {
-  readonly files?: readonly string[];
   readonly dependencies?: Dependencies;
   readonly optionalDependencies?: Dependencies;
 }
@@ -30,35 +28,18 @@ export let project = "";
 export function useProject(): void {
   if (!HAS_PACKAGES) return;
   beforeAll(async () => {
-    buildProgram();
     project = newFolder();
     fs.writeFileSync(path.join(project, "package.json"), '{ "private": true }');
-    await installPackage();
+    await copyPackage(path.join(project, "node_modules/holdfast"));
+    copyPackages(Object.keys(manifestOf(ROOT).dependencies ?? {}), path.join(ROOT, "node_modules"), project);
     for (const name of ["bullmq", "zod"])
       fs.symlinkSync(path.join(PACKAGES, name), path.join(project, "node_modules", name));
   });
   afterAll(() => fs.rmSync(project, { recursive: true, force: true }));
 }
 
-/** Compiles its own dist/client/, because another test rebuilds that. */
-async function installPackage(): Promise<void> {
-  const installed = path.join(project, "node_modules/holdfast");
-  const built = (manifestOf(ROOT).files ?? []).filter((name) => !/[!*]|^dist\/client/.test(name));
-  for (const name of ["package.json", "LICENSE", ...built])
-    fs.cpSync(path.join(ROOT, name), path.join(installed, name), { recursive: true, filter: isNeeded });
-  const { buildClientPackage } = (await import(path.join(ROOT, "shared/bootstrap/client-package.mjs"))) as {
-    readonly buildClientPackage: Build;
-  };
-  await buildClientPackage(installed, async (args) => {
-    const moved = args.map((arg) => (arg.startsWith("dist/") ? path.join(installed, arg) : arg));
-    if (args.includes("commonjs")) await run(path.join(ROOT, "node_modules/.bin/tsc"), moved, ROOT);
-    return true;
-  });
-  copyPackages(Object.keys(manifestOf(ROOT).dependencies ?? {}), path.join(ROOT, "node_modules"), project);
-}
-
 function isNeeded(file: string): boolean {
-  return !/(?:\.d\.ts|\.md)$|(?<!\/dist\/bundle\/.*)\.map$/.test(file);
+  return !/\.(?:d\.ts|md|map)$/.test(file);
 }
 
 /** Uses hard links where it can: Next.js has 300 MB. */

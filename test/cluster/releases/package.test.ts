@@ -18,11 +18,20 @@ import { fileURLToPath } from "node:url";
 import { build } from "rolldown";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { HAS_PACKAGES, PACKAGES } from "../../clients/packages.ts";
+import { ask } from "../../coordinator/redis/talk.ts";
 import { brokenLinks, readPages } from "../../docs/links.ts";
 import { programOf } from "../../docs/terminal.ts";
 import { variants } from "../../support/long.ts";
-import { madePatient } from "../../support/patient.ts";
-import { buildProgram, programEnv } from "../../support/processes/node-process.ts";
+import { madePatient, PATIENT_FLAGS } from "../../support/patient.ts";
+import { soon } from "../../support/polling.ts";
+import { freePort } from "../../support/ports.ts";
+import {
+  buildProgram,
+  killNodes,
+  killProcess,
+  programEnv,
+  startProgram,
+} from "../../support/processes/node-process.ts";
 
 const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
 
@@ -107,9 +116,20 @@ test("it holds programs, library and types, and neither sources, tests nor anyth
   );
   const isExample = (file: string): boolean => file.startsWith("docs/examples/") && !file.includes("node_modules");
   expect(foreign.filter((file) => !isExample(file))).toEqual([]);
-  expect(all).toContain("dist/coordinator/http/console/static/index.html");
-  // It compiles its WebAssembly module when it is loaded.
-  run(process.execPath, [path.join(installed, "dist/coordinator/redis/lua/vm.js")], project);
+});
+
+// `files` in package.json has to name each of them.
+test("it has all files that the build copies, such as the console's pages", () => {
+  const sources = run("git", ["ls-files", "shared", "storage-node", "coordinator"], ROOT).trim().split("\n");
+  const assets = sources.filter((file) => !/\.(?:ts|mjs|md)$|jsconfig/.test(file));
+  expect(assets).toContain("coordinator/http/console/static/main.js");
+  expect(assets.filter((file) => !existsSync(path.join(installed, "dist", file)))).toEqual([]);
+});
+
+test("it has at most 14 MB unpacked", () => {
+  const entries = readdirSync(installed, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile());
+  const bytes = entries.reduce((sum, { parentPath, name }) => sum + statSync(path.join(parentPath, name)).size, 0);
+  expect(bytes).toBeLessThanOrEqual(14_000_000);
 });
 
 test.each(["holdfast", "holdfast-client"])("every link and picture in %s leads somewhere", (name) => {
@@ -202,6 +222,35 @@ test("an application connects, and tests itself against a cluster in its own pro
      await cluster.close();`,
   );
   expect(said).toBe("hello\ntrue CONDITION_FAILED\n");
+});
+
+test("its programs find what they load by path: Lua, the console, a schema's loader and the health check", async () => {
+  onTestFinished(killNodes);
+  const [port, http, redis] = [await freePort(), await freePort(), await freePort()];
+  const ports = ["--port", port, "--http", http, "--redis", redis, "--node-port", await freePort()].map(String);
+  const cluster = startProgram("runtime", ["up", "--nodes", "1", ...ports, ...PATIENT_FLAGS], project, [], installed);
+  const command = (file: string, ...words: string[]): string =>
+    run(process.execPath, [path.join(installed, file), ...words], project);
+
+  await soon(async () => expect(await ask(redis, 'EVAL "return cjson.encode({1})" 0')).toEqual(["[1]"]));
+  expect((await fetch(`http://127.0.0.1:${http}/console/main.js`)).status).toBe(200);
+
+  const validate = "(user) => ({ value: { ...user, city: 'Rome' } })";
+  const schema = `{ "~standard": { version: 1, vendor: "test", validate: ${validate} } }`;
+  script(
+    "prepare.mjs",
+    `const kv = await (await import("holdfast")).connect("127.0.0.1:${port}", { timeoutMs: 60_000 });
+     await kv.collection("users", { schema: ${schema} }).prepare();
+     await kv.close();`,
+  );
+  writeFileSync(path.join(project, "schemas.ts"), `export const User: object = ${schema};`);
+  writeFileSync(path.join(project, "users.ndjson"), '{"id":"ann"}\n');
+  command("runtime", "records", "users", "import", "users.ndjson", "--schema", "schemas.ts#User");
+  expect(command("runtime", "records", "users", "get", "ann")).toContain("Rome");
+
+  await soon(() => command("deploy/healthcheck.mjs", String(port)));
+  expect(() => command("deploy/healthcheck.mjs", String(port), "--tls-ca", "missing.pem")).toThrow("--tls-cert");
+  await killProcess(cluster, "SIGTERM");
 });
 
 test("an application in CommonJS loads all entries with require, without the libraries that the adapters are for", () => {
@@ -310,6 +359,7 @@ test("no package that installers get for it needs a newer Node.js", () => {
 
 test("its types are strict and complete for TypeScript, as ES modules and CommonJS, with nodenext and bundler resolution", () => {
   const source = `import { connect, type ConnectOptions, type Entry, key, type KvClient, KvError, type StandardSchema, type Written } from "holdfast";
+import { open } from "holdfast/embedded";
 import { KeyvStore } from "holdfast/keyv";
 import { RateLimitStore } from "holdfast/rate-limit";
 import { SessionStore } from "holdfast/session";
@@ -328,6 +378,7 @@ export async function use(options: ConnectOptions): Promise<string | undefined> 
   // @ts-expect-error the level is one of three
   await kv.get("a", { consistency: "most" });
   adapters(await cluster.connect());
+  adapters(await open(":memory:", { shared: false }));
   await advanceClock(kv, 1);
   await cluster.close();
   return entry === null ? new KvError("NOT_FOUND", written.version).code : entry.text();

@@ -11,7 +11,7 @@ import { listen, type Listener } from "../../../shared/net/listener.ts";
 import { NO_SECURITY } from "../../../shared/net/security.ts";
 import type { TlsMaterial } from "../../../shared/net/sockets.ts";
 import { REVISION } from "../../../shared/protocol/version.ts";
-import { callNode } from "../../../storage-node/server.ts";
+import { callNode } from "../../../storage-node/call-node.ts";
 import { Authority } from "../../support/certificates.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { until } from "../../support/polling.ts";
