@@ -146,6 +146,16 @@ test("with source maps, a stack trace names the modules of the bundle", () => {
   expect(stack).not.toContain("bundle");
 });
 
+test("Vite does not warn about the source maps, if it transforms the package", () => {
+  const config = { test: { globals: true, server: { deps: { inline: ["holdfast"] } } } };
+  writeFileSync(path.join(project, "vitest.config.mjs"), `export default ${JSON.stringify(config)};`);
+  writeFileSync(path.join(project, "inline.test.mjs"), 'import "holdfast";\ntest("loads", () => {});');
+  const vitest = [path.join(ROOT, "node_modules/vitest/vitest.mjs"), "run", "inline"];
+  const { status, stdout, stderr } = spawnSync(process.execPath, vitest, { cwd: project, encoding: "utf8", env: {} });
+  expect(status, stderr).toBe(0);
+  expect(stdout + stderr).not.toMatch(/sourcemap/i);
+});
+
 test("it has the licence notices of all that is compiled into the Lua module", () => {
   const files = [
     "lua-redis-wasm/LICENSE",
