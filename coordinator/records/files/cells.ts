@@ -7,11 +7,18 @@ import { KvError } from "../../../shared/errors.ts";
 import { isObject, jsonIn } from "../../../shared/json.ts";
 import { type JsonType, typeOf } from "../json-types.ts";
 import { fitsNumber, parseJson } from "../typed-json.ts";
-import type { Column } from "./columns.ts";
-import { readDate, readDay } from "./dates.ts";
+import { type DateColumn, readDate, readDay } from "./dates.ts";
 import { isOwnDate, isOwnNotation } from "./own-notation.ts";
 import { postgresArraysIn } from "./postgres-array.ts";
 import { type FieldType, holdsDates, type Reading } from "./rows.ts";
+
+export interface Column extends DateColumn {
+  readonly name: string;
+  /** Undefined if the collection has no such field. */
+  readonly field: FieldType | undefined;
+  /** Whether it has a number or a boolean that only the schema's transform reads. */
+  readonly hasOwnNotation: boolean;
+}
 
 export type DecimalMark = "." | ",";
 

@@ -1,15 +1,7 @@
 // A column of a file: the type of its field, and what its values prove about their notation.
-import { provesOwnNotation } from "./cells.ts";
-import { type DateColumn, dateHabitsOf } from "./dates.ts";
+import { type Column, provesOwnNotation } from "./cells.ts";
+import { dateHabitsOf } from "./dates.ts";
 import { type FieldType, holdsDates, type ReadOptions } from "./rows.ts";
-
-export interface Column extends DateColumn {
-  readonly name: string;
-  /** Undefined if the collection has no such field. */
-  readonly field: FieldType | undefined;
-  /** Whether it has a number or a boolean that only the schema's transform reads. */
-  readonly hasOwnNotation: boolean;
-}
 
 /** A record without an id gets one. */
 const ID: FieldType = { types: new Set(["text"]), hasOnlyDays: false, isOptional: true };

@@ -2,8 +2,7 @@
 // arrays, and most databases have numeric ids.
 //
 // Stored records only suggest a type. So without a schema, a value that cannot be converted stays.
-import { readText } from "./cells.ts";
-import type { Column } from "./columns.ts";
+import { type Column, readText } from "./cells.ts";
 import { type FieldType, holdsDates, type Reading } from "./rows.ts";
 
 /** `new Date` reads these in the same way everywhere. */

@@ -2,8 +2,8 @@
 // tabs, and with empty rows and columns anywhere.
 import { isSameJson } from "../../../shared/client/collections/values/trees.ts";
 import { truncate } from "../../../shared/text.ts";
-import { type DecimalMark, isSqlNull, markIn, readCell, textIn } from "./cells.ts";
-import { type Column, columnOf } from "./columns.ts";
+import { type Column, type DecimalMark, isSqlNull, markIn, readCell, textIn } from "./cells.ts";
+import { columnOf } from "./columns.ts";
 import { type Cells, type Table, tableIn } from "./csv-table.ts";
 import { withoutObjectId } from "./mongo.ts";
 import { FieldNames } from "./names.ts";

@@ -4,8 +4,8 @@ import { badRequest } from "../../../shared/errors.ts";
 import type { Fields } from "../../../shared/json.ts";
 import { RECORDS_FIELDS_MAX } from "../../../shared/limits.ts";
 import { jsonText } from "../../../shared/text.ts";
-import { cellOf, readCell } from "./cells.ts";
-import { type Column, columnOf } from "./columns.ts";
+import { type Column, cellOf, readCell } from "./cells.ts";
+import { columnOf } from "./columns.ts";
 import type { Shape } from "./shape.ts";
 
 type Pages = AsyncIterable<readonly Fields[]> | Iterable<readonly Fields[]>;
