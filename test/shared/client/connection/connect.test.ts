@@ -62,7 +62,13 @@ test("a missing or wrong token is UNAUTHORIZED, however long connect would wait"
 test("once it was accepted, a client's operations and a new live map still report a wrong token", async () => {
   const leader = await server({});
   await using kv = await connect(leader.address, PATIENT);
-  leader.hello = { ...leader.hello, status: "error", code: "UNAUTHORIZED", message: WRONG_TOKEN };
+  leader.hello = {
+    ...leader.hello,
+    status: "error",
+    code: "UNAUTHORIZED",
+    message: WRONG_TOKEN,
+    reason: "wrong-token",
+  };
   const refusal = { code: "UNAUTHORIZED", retryable: false, details: { wasAccepted: true } };
   await expect(kv.live()).rejects.toMatchObject(refusal);
   CLIENT_INTERNALS.get(kv)?.finder.session?.abandon("the leader restarts");
@@ -71,7 +77,7 @@ test("once it was accepted, a client's operations and a new live map still repor
 });
 
 test("while tokens are rotated, the refusal of one process does not end the search", async () => {
-  const behind = await server({ status: "error", code: "UNAUTHORIZED", message: WRONG_TOKEN });
+  const behind = await server({ status: "error", code: "UNAUTHORIZED", message: WRONG_TOKEN, reason: "wrong-token" });
   const standby = await server({ role: "standby" });
   const connecting = connect([behind.address, standby.address], PATIENT);
   await soon(() => expect(behind.connections).toBeGreaterThan(2));
