@@ -8,9 +8,9 @@ import { isObject, jsonIn } from "../../../shared/json.ts";
 import { type JsonType, typeOf } from "../json-types.ts";
 import { fitsNumber, parseJson } from "../typed-json.ts";
 import { type DateColumn, readDate, readDay } from "./dates.ts";
-import { isOwnDate, isOwnNotation } from "./own-notation.ts";
+import { formOf, isOwnNotation } from "./own-notation.ts";
 import { postgresArraysIn } from "./postgres-array.ts";
-import { type FieldType, holdsDates, type Reading } from "./rows.ts";
+import type { FieldType, Reading } from "./rows.ts";
 
 export interface Column extends DateColumn {
   readonly name: string;
@@ -18,6 +18,7 @@ export interface Column extends DateColumn {
   readonly field: FieldType | undefined;
   /** Whether it has a number or a boolean that only the schema's transform reads. */
   readonly hasOwnNotation: boolean;
+  readonly ownDateForms: ReadonlySet<string>;
 }
 
 export type DecimalMark = "." | ",";
@@ -90,7 +91,7 @@ export function readText(text: string, field: FieldType, column: Column, mark: D
   const asIs = { value: text };
   const output = !field.types.has("text") || field.hasOnlyDays ? field.outputOf?.(text) : undefined;
   // Such as "auto" in a field of numbers, or a date that the schema keeps as text.
-  if (output === text || (holdsDates(field) && isOwnDate(text, output, field))) return asIs;
+  if (output === text || (column.ownDateForms.size > 0 && column.ownDateForms.has(formOf(text)))) return asIs;
   if (column.hasOwnNotation && output !== undefined && (!isPlain(text) || isOwnNotation(text, field))) return asIs;
   const reading = convert(text, field, column, mark);
   if ("problem" in reading) return reading;

@@ -1,6 +1,7 @@
 // A column of a file: the type of its field, and what its values prove about their notation.
 import { type Column, provesOwnNotation } from "./cells.ts";
 import { dateHabitsOf } from "./dates.ts";
+import { ownDateForms } from "./own-notation.ts";
 import { type FieldType, holdsDates, type ReadOptions } from "./rows.ts";
 
 /** A record without an id gets one. */
@@ -17,6 +18,7 @@ export function columnOf(
     field,
     habits: dateHabitsOf(field && holdsDates(field) ? values : []),
     hasOwnNotation: field?.outputOf !== undefined && values.some((value) => provesOwnNotation(value, field)),
+    ownDateForms: field && holdsDates(field) ? ownDateForms(values, field) : new Set(),
     assume: (assumption) => remarks?.assume(assumption, name),
   };
 }

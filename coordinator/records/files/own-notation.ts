@@ -6,8 +6,6 @@ import type { FieldType } from "./rows.ts";
 
 /** No transform is meant for it, so it shows what the field makes of any text. */
 const NONSENSE = "\u2603";
-/** By form, such as 0000-00-00. A trial for each cell would slow the check by a quarter. */
-const OWN_DATE_FORMS = new WeakMap<FieldType, Map<string, boolean>>();
 
 /** Whether a transform reads the text, such as "$5", or "N/A" as null. */
 export function isOwnNotation(text: string, { outputOf, accepts }: FieldType): boolean {
@@ -19,17 +17,29 @@ export function isOwnNotation(text: string, { outputOf, accepts }: FieldType): b
 }
 
 /**
- * Whether a transform makes this date of the text, and not `new Date(text)`. Then it knows more than
- * the import, such as the time zone. A number is left to the import, which finds its unit.
+ * The forms of a column's dates that a transform reads without `new Date(text)`. It then knows more
+ * than the import, such as the time zone. It has to read all dates of a form, so that one rule holds
+ * for them. Numbers are left to the import, which finds their unit.
  */
-export function isOwnDate(text: string, date: unknown, field: FieldType): boolean {
-  const { outputOf } = field;
-  if (!outputOf || typeof date !== "string" || !Number.isNaN(Number(text))) return false;
-  const forms = OWN_DATE_FORMS.get(field) ?? new Map<string, boolean>();
-  const form = text.replace(/\d/g, "0");
-  const isOwn = forms.get(form) ?? (!withLateDate(text, outputOf).wasParsed && date !== outputOf(NONSENSE));
-  OWN_DATE_FORMS.set(field, forms.set(form, isOwn));
-  return isOwn;
+export function ownDateForms(values: readonly unknown[], { outputOf }: FieldType): Set<string> {
+  if (!outputOf) return new Set();
+  const unread = outputOf(NONSENSE);
+  const verdicts = new Map<string, boolean>();
+  for (const text of values) {
+    if (typeof text !== "string" || !Number.isNaN(Number(text))) continue;
+    const form = formOf(text);
+    if (verdicts.get(form) === false) continue;
+    const output = outputOf(text);
+    if (isSameJson(output, unread)) verdicts.set(form, false);
+    else if (typeof output === "string" && !verdicts.has(form))
+      verdicts.set(form, !withLateDate(text, outputOf).wasParsed);
+  }
+  return new Set([...verdicts].filter(([, isOwn]) => isOwn).map(([form]) => form));
+}
+
+/** Such as 00-0-0 0:0. Only a year of four digits counts twice. */
+export function formOf(date: string): string {
+  return date.replace(/\d\d?/g, "0");
 }
 
 /** In some time zones, a transform gives the same date as a coercion. Only that follows `Date`. */

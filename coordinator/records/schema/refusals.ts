@@ -1,7 +1,7 @@
 // Says why a schema has refused a record. The library's own errors omit the schema's messages,
 // which may quote a secret, but the user of a command can read the record anyway.
 import type { RecordKey } from "../../../shared/client/collections/model/format.ts";
-import { DATE_ADVICE, decode } from "../../../shared/client/collections/values/record-codec.ts";
+import { DATE_ADVICE, decode, OUTPUT_ADVICE } from "../../../shared/client/collections/values/record-codec.ts";
 import { verdictOn } from "../../../shared/client/collections/values/conversions.ts";
 import { objectsIn } from "../../../shared/client/collections/values/field-schemas.ts";
 import { isSameJson, ownField } from "../../../shared/client/collections/values/trees.ts";
@@ -34,8 +34,9 @@ export function problemsOf(error: unknown, schema: StandardSchema | undefined, r
   const found = thrower === undefined ? issues : [{ path: [thrower], message: cause }];
   // The library's messages differ by the key of the record.
   if (!found?.length) return [{ problem: cause, ...(key !== undefined && { kind: (error as KvError).code }) }];
+  const advice = cause.endsWith(OUTPUT_ADVICE) ? `. ${OUTPUT_ADVICE}` : "";
   return found.map((issue) => ({
-    problem: schema && isMissing(issue, row) ? missingText(issue, schema, row) : issueText(issue, row),
+    problem: (schema && isMissing(issue, row) ? missingText(issue, schema, row) : issueText(issue, row)) + advice,
     ...(issue.path.length > 0 && { path: issue.path }),
   }));
 }

@@ -87,6 +87,7 @@ describe.skipIf(!HAS_PACKAGES)("import", () => {
     ["z.array(z.number().nullable())", "{0,2,NULL}", [0, 2, null]],
     ["z.json()", "{}", {}],
     ['z.preprocess((a) => Number(String(a).replace("$", "")), z.number())', "$5", 5],
+    ["z.string().transform((a) => Number(a.slice(1)))", "$5", /has to accept its own output/],
     ['z.string().transform((a) => a + "!")', "a", /would change at each read/],
   ])("%s reads the cell %j as %s", async ([field, cell, expected, library]) => {
     const { errors } = await runWith(zod(`a: ${field}`, library), "import -", `id;a\n1;${cell}`);

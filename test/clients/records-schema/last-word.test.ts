@@ -41,6 +41,13 @@ describe.skipIf(!HAS_PACKAGES).for(["UTC", "Europe/London", "America/New_York"])
     expect(errors).not.toContain("read as UTC");
   });
 
+  test("a transform that fails for some dates of a form reads none of them", async () => {
+    vi.stubEnv("TZ", zone);
+    const schema = zod('day: z.string().transform((text) => new Date(text.endsWith("Z") ? text : text + " UTC"))');
+    await runWith(schema, "import -", "id,day\n1,01.02.2030\n2,31.12.2030");
+    expect((await stored()).map(({ day }) => day)).toEqual(["2030-02-01T00:00:00.000Z", "2030-12-31T00:00:00.000Z"]);
+  });
+
   test("a step after a coercion does not leave the notation to that", async () => {
     vi.stubEnv("TZ", zone);
     const schema = zod("day: z.coerce.date().transform((day) => new Date(day.setUTCHours(12)))");

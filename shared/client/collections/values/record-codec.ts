@@ -12,7 +12,7 @@ import { recordJson, storedFields } from "./record-json.ts";
 
 export const DATE_ADVICE =
   "JSON stores a Date as text, so the schema has to accept text there, as z.coerce.date() does";
-const OUTPUT_ADVICE = "The schema has to accept its own output, because that is what is stored";
+export const OUTPUT_ADVICE = "The schema has to accept its own output, because that is what is stored";
 /** From this depth on, a RangeError of the schema is taken for a stack overflow. */
 const DEEP_LEVELS = 100;
 
