@@ -87,6 +87,7 @@ function noFullBackup(folder: string, files: readonly BackupFile[], at: number):
       hint: "put it back from a copy",
     });
   const first = files.find(({ kind }) => kind === "whole");
-  if (!first) return new UsageError(`${folder} has no full backup yet`, { hint: "`./runtime follow` writes one" });
+  if (!first)
+    return new UsageError(`${folder} has no full backup yet`, { hint: "`./runtime backup` or `follow` writes one" });
   return new UsageError(`${folder} does not go back so far: it begins at ${new Date(first.from).toISOString()}`);
 }
