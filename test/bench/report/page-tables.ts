@@ -154,15 +154,6 @@ const TABLES: readonly Table[] = [
     ],
   },
   {
-    title: "the leader's limit",
-    prefix: "one node: ",
-    columns: [
-      ["per second", OURS],
-      ["µs of its CPU time for each", OURS, cpuOf("coordinator")],
-    ],
-    lines: [["put, 4096 in flight, in a cluster with one node", "put, 4096 in flight"]],
-  },
-  {
     title: "CPU time per operation, in µs",
     columns: [
       ["leader", OURS, cpuOf("coordinator")],
