@@ -155,7 +155,9 @@ test("the README's figures are those of performance.md", () => {
   const figures = README.match(/\b\d+,\d00\b|\b[\d.]+ s in the median/g) ?? [];
   expect(figures).toHaveLength(5);
   const measured = fs.readFileSync(path.join(ROOT, "docs/performance.md"), "utf8");
-  const rows = measured.match(/^\| (?:(?:put|get), 256 in flight|the leader's process dies) \|.*/gm)?.join("\n");
+  const rows = measured
+    .match(/^\| (?:(?:put|get), 256 in flight|the leader's process dies, alone.*?) \|.*/gm)
+    ?.join("\n");
   for (const figure of figures) expect(rows).toContain(` ${figure}`);
 });
 
