@@ -302,6 +302,22 @@ test.each([
   expect(json).toMatchObject({ status: 503, outcome: "failed", retryable: true });
 });
 
+// Events have no timeoutMs, so these wait for the default deadline.
+test("without a leader, a browser gets events that end, and other requests are refused", async () => {
+  const api = await serveFake(always({ ...NO_LEADER, message: "nobody\nleads" }));
+  const headers = { accept: "text/event-stream" };
+  const [watch, stream, plain, add] = await Promise.all([
+    api.get("/watch", headers),
+    api.get("/streams/a", headers),
+    api.get("/watch"),
+    api.ask("POST", "/streams/a?timeoutMs=100", { headers, body: {} }),
+  ]);
+  for (const events of [watch, stream])
+    expect(events).toMatchObject({ status: 200, text: ": nobody leads\nretry: 500\n\n" });
+  expect(plain.status).toBe(503);
+  expect(add.json).toMatchObject({ status: 503, outcome: "failed" });
+});
+
 longTest("bodies beyond 256 MiB are refused while they wait for a leader", async () => {
   const valueBytesMax = VALUE_BYTES_MAX_CEILING;
   const api = await standbyOf({}, { valueBytesMax });

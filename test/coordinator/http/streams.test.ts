@@ -10,17 +10,13 @@ import { toArray } from "../../support/to-array.ts";
 import { LONG, longTest } from "../../support/long.ts";
 import { ADMIN, READER, Team } from "../applications/team.ts";
 import { soon } from "../../support/polling.ts";
-import { always, closeAll, serveFake } from "./rest.ts";
 
 let team: Team;
 
 beforeAll(async () => {
   team = await Team.start({ hasAdminToken: true, timeouts: { ...HTTP_TIMEOUTS, drainMs: 100, commentMs: 200 } });
 });
-afterAll(async () => {
-  await closeAll();
-  await team.close();
-});
+afterAll(() => team.close());
 
 interface Via {
   readonly accept?: string;
@@ -267,14 +263,6 @@ describe.each(["leader", "standby"] as const)("at the %s", (role) => {
         expect(await afterId(accept), accept).toBe("event: position\ndata: {}\n");
     });
   });
-});
-
-test("without a leader, a browser gets events that end, and an add is refused", async () => {
-  const api = await serveFake(always({ status: "error", code: "NO_LEADER", message: "wait" }));
-  const headers = { accept: "text/event-stream" };
-  expect(await api.get("/streams/a", headers)).toMatchObject({ status: 200, text: ": wait\nretry: 500\n\n" });
-  const { json } = await api.ask("POST", "/streams/a?timeoutMs=100", { headers, body: {} });
-  expect(json).toMatchObject({ status: 503, outcome: "failed" });
 });
 
 // It swaps the roles of the two coordinators, so it comes last.

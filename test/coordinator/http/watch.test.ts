@@ -75,14 +75,6 @@ test.each([
   expect(await new Response(body).text()).toBe(`retry: 500\n\nid: ${id}\nevent: reset\ndata: {}\n\n`);
 });
 
-test("without a leader, a browser gets events that end, and connects again", async () => {
-  const refusal = { status: "error", code: "NO_LEADER", message: "nobody\nleads" };
-  const api = await serveFake(always(refusal));
-  const [answer, plain] = await Promise.all([api.get("/watch", { accept: "text/event-stream" }), api.get("/watch")]);
-  expect([answer.status, answer.text]).toEqual([200, ": nobody leads\nretry: 500\n\n"]);
-  expect(plain.status).toBe(503);
-});
-
 test("watches end with their connection, also before their first line, and when pipelined", async () => {
   let watches = 0;
   const api = await serveFake(() => ({ send: () => ++watches > 0, close: () => void watches-- }));
