@@ -1,5 +1,5 @@
 // Scripted scenarios for the early drop of one of two copies (M11).
-import { A, B, KEY, type ScriptedCluster, type Scripts, writes } from "./script.ts";
+import { A, B, KEY, type ScriptedCluster, type Scripts, step, writes } from "./script.ts";
 
 /** The put of "unconfirmed" reaches only B, and stays in doubt. */
 export function writeOnlyToB(cluster: ScriptedCluster): void {
@@ -52,10 +52,12 @@ export const FALLBACK_SCRIPTS: Scripts = {
       cluster.put("before");
       world.crashNode(A);
       cluster.put("after");
+      const endDrop = cluster.drop(step("incoming"));
       world.startNode(A);
       world.runFor(900);
       world.crashNode(B);
       world.lost.add(B);
+      endDrop();
       world.runFor(10_000);
       const whileWaiting = cluster.get();
       cluster.must({ op: "removenode", node: "B", force: true });

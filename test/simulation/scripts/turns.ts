@@ -276,12 +276,12 @@ export const TURN_SCRIPTS: Scripts = {
     run: (cluster) =>
       withClient(cluster, async (kv) => {
         await using other = libraryClient(cluster.world, new Process("inner", cluster.world.timers), 10_000);
-        let runs = 0;
-        const { tookMs } = await observe(kv, async (tx) => {
+        const innerMs: number[] = [];
+        await observe(kv, async (tx) => {
           await update()(tx, kv);
-          if (++runs <= 2) await other.transaction((inner) => update()(inner, other));
+          if (innerMs.length < 2) innerMs.push((await observe(other, update())).tookMs);
         });
-        return tookMs < 2 * TURN_MS;
+        return Math.max(...innerMs) < TURN_MS + PROMPT_MS;
       }),
     withRule: true,
     withoutRule: false,
