@@ -1,14 +1,26 @@
 // Scripted scenarios for the rules of streams.
-import type { KvClient } from "../../../shared/client/client.ts";
+import { attempt, type KvClient } from "../../../shared/client/client.ts";
 import type { KvError } from "../../../shared/errors.ts";
 import { headKey, messageKey } from "../../../shared/model/stream.ts";
+import { monotonicMs } from "../../../shared/process/clock.ts";
 import { simulateThresholds } from "../mutants/switches.ts";
 import { constantId } from "../mutants/thresholds.ts";
 import { sleep } from "../workloads/application.ts";
 import { libraryClient } from "../workloads/library-client.ts";
 import { Process } from "../world/process.ts";
 import { CLIENT, failure, outcomeOf, withClient } from "./client-library.ts";
-import { A, C, expirySweep, FIRST, KEY, type Script, type ScriptedCluster, type Scripts, writes } from "./script.ts";
+import {
+  A,
+  C,
+  expirySweep,
+  FIRST,
+  KEY,
+  type Script,
+  type ScriptedCluster,
+  type Scripts,
+  step,
+  writes,
+} from "./script.ts";
 
 const STREAM = "chat";
 
@@ -192,6 +204,27 @@ export const STREAM_SCRIPTS: Scripts = {
     run: (cluster) => deleteBesideWriter(cluster, { delayMs: 500, pauseMs: 100, patienceMs: 15_000 }),
     withRule: "deleted",
     withoutRule: "starved",
+  },
+
+  // Like a busy writer of 0.5, the rival has the lock of the next chunk while it waits for the head.
+  "S2-chunk": {
+    run(cluster) {
+      const { world } = cluster;
+      return withClient(cluster, async (kv) => {
+        await using rival = libraryClient(world, new Process("rival", world.timers), 10_000);
+        const { version } = await rival.put(KEY, "not the head");
+        const stale = () => rival.atomic().check(headKey(STREAM), version).put(messageKey(STREAM, 1), "stale");
+        cluster.delay(50, step("list"));
+        const added = kv
+          .stream(STREAM)
+          .add("new")
+          .then(() => "ok", outcomeOf);
+        for (const endMs = monotonicMs() + 2_000; monotonicMs() < endMs;) await attempt(stale().commit());
+        return [await added, await messagesOf(kv)];
+      });
+    },
+    withRule: ["ok", ["new"]],
+    withoutRule: ["failed", []],
   },
 
   S8: {
