@@ -14,6 +14,8 @@ import type { Consumers, JobKind, Work } from "./program.ts";
 const STALLED_MS = 400;
 const RARELY_MS = 600_000;
 const LOCK_MS = 1_000;
+/** A forced close does not end BullMQ's pause after a connection error, by default 15 s. */
+const RETRY_MS = 2_000;
 const LOCK_WAIT_MS = 60_000;
 const PUSH = "return redis.call('RPUSH', KEYS[1], ARGV[1])";
 
@@ -96,7 +98,7 @@ export class Application {
       return;
     }
     const timing = { stalledInterval: STALLED_MS, lockDuration: LOCK_MS, maxStalledCount: 1_000 };
-    const options = { ...this.#options, ...timing, concurrency: 20 };
+    const options = { ...this.#options, ...timing, runRetryDelay: RETRY_MS, concurrency: 20 };
     this.#worker ??= new this.#bull.Worker("mail", (job) => this.#process(job), options).on("error", () => {});
   }
 
