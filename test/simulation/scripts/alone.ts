@@ -172,7 +172,8 @@ export const ALONE_SCRIPTS: Scripts = {
         op: "atomic",
         changes: [
           { op: "put", key: "p~1", value: "1" },
-          { op: "put", key: KEY, value: LARGE },
+          // In the same slot, a large value would be a reason of its own to ask the leader.
+          { op: "put", key: cluster.keyIn((cluster.slotOf("p~1") + 1) % 16), value: LARGE },
         ],
       });
       const { ownNode, timers } = cluster.world;
