@@ -2,7 +2,7 @@
 //
 // Time is scaled: tombstones last for seconds, and small, slow pages stand for a large store.
 import { OneOffBackup } from "../../../coordinator/backup/one-off.ts";
-import { KvError } from "../../../shared/errors.ts";
+import type { KvError } from "../../../shared/errors.ts";
 import type { PurgeDelay } from "../../../shared/protocol/usage-messages.ts";
 import { constantId } from "../mutants/thresholds.ts";
 import { finderOf, MemorySink } from "../workloads/memory-sink.ts";
@@ -14,7 +14,6 @@ import { fill } from "./full-disks.ts";
 import { A, FIRST, type ScriptedCluster, type Scripts, step } from "./script.ts";
 
 const GRACE_MS = 2_000;
-const BACKUP_MS_MAX = 300_000;
 const PREFIX = "shop/";
 const SMALL_PAGES = { [constantId("shared/limits.ts", "PAGE_KEYS_UNDER_LOAD")]: 1 };
 const SETUP = { members: 1, collectAfterMs: GRACE_MS, thresholds: SMALL_PAGES };
@@ -40,12 +39,10 @@ function backUp(cluster: ScriptedCluster, meanwhile?: () => void): Promise<unkno
   if (meanwhile) cluster.world.timers.after(3 * GRACE_MS, meanwhile);
   const sink = new MemorySink();
   const count = (): number => Object.keys(sink.marked).filter((key) => key.startsWith(PREFIX)).length;
-  const backup = new OneOffBackup(sink);
-  cluster.world.timers.after(BACKUP_MS_MAX, () => backup.cancel(new KvError("TIMEOUT", "it begins again and again")));
   return withClient(
     cluster,
-    (kv) => backup.run(finderOf(kv), () => {}).then(count, ({ code }: KvError) => code),
-    2 * BACKUP_MS_MAX,
+    (kv) => new OneOffBackup(sink).run(finderOf(kv), () => {}).then(count, ({ code }: KvError) => code),
+    600_000,
   );
 }
 
@@ -73,8 +70,7 @@ function tombstoneAfter(cluster: ScriptedCluster, meanwhile?: () => void): strin
 const KEPT = 'kept for a watch of "shop/"';
 
 export const LISTING_SCRIPTS: Scripts = {
-  // Without the rule, the backup fails or never ends.
-  W14: { ...SETUP, run: async (cluster) => (await backUp(cluster)) === 50, withRule: true, withoutRule: false },
+  W14: { ...SETUP, run: (cluster) => backUp(cluster), withRule: 50, withoutRule: "NO_LEADER" },
 
   "W14-limit": {
     ...withLimit("PURGE_DELAY_MS_MAX"),
