@@ -178,7 +178,7 @@ test("a node that does not take the repair heals by a copy", () => {
 
 test("a node with a lost page heals after the keys of another one are repaired", () => {
   const cluster = damagedCluster();
-  const key = cluster.keyIn((cluster.slotOf(KEY) + 1) % 16);
+  const key = cluster.keyBeside(KEY);
   cluster.put("1", { key });
   const end = cluster.drop(writes({ to: [B] }));
   damageValue(cluster, B, key);

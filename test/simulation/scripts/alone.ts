@@ -173,7 +173,7 @@ export const ALONE_SCRIPTS: Scripts = {
         changes: [
           { op: "put", key: "p~1", value: "1" },
           // In the same slot, a large value would be a reason of its own to ask the leader.
-          { op: "put", key: cluster.keyIn((cluster.slotOf("p~1") + 1) % 16), value: LARGE },
+          { op: "put", key: cluster.keyBeside("p~1"), value: LARGE },
         ],
       });
       const { ownNode, timers } = cluster.world;

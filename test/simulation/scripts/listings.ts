@@ -59,7 +59,7 @@ function watch({ world }: ScriptedCluster, hello: Message = { op: "ping" }): (me
 
 /** What has become of a tombstone, after several grace periods. */
 function tombstoneAfter(cluster: ScriptedCluster, meanwhile?: () => void): string {
-  const key = cluster.keyIn((cluster.slotOf(`${PREFIX}0`) + 1) % 16);
+  const key = cluster.keyBeside(`${PREFIX}0`);
   cluster.must({ op: "delete", key });
   meanwhile?.();
   cluster.world.runFor(6 * GRACE_MS);
