@@ -19,7 +19,7 @@ export const REVISION = 7;
 const REVISION_OLDEST = REVISION - 1;
 
 /** As in package.json, which an update replaces under a running process, and a bundle may lack. */
-export const SOFTWARE_VERSION = "0.10.0";
+export const SOFTWARE_VERSION = "0.11.0";
 /** The only supported release whose servers do not report their version. */
 export const UNREPORTED_VERSION = "0.9.0";
 
