@@ -13,8 +13,8 @@ const HEADERS: Readonly<Record<string, object>> = {
 };
 
 /**
- * A standby redirects /admin, a storage node /keys and /batch, and a standby of 0.9.0 all of these.
- * Clients that were generated from this document have the answer in their types.
+ * A standby redirects /admin, and a storage node /keys and /batch. The other routes list the answer
+ * because clients that were generated from an earlier document have it in their types.
  */
 const REDIRECTED = /^\/(?:apps|usage|hotkeys|keys|batch|atomic|watch|streams|admin)\b/;
 const REDIRECT = {

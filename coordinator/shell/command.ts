@@ -339,8 +339,6 @@ export interface ShellContext {
    * @param started Printed when the operation begins.
    */
   follow(change: TopologyChange, started: readonly string[]): Promise<FollowResult>;
-  /** Adds the members' versions, if the leader does not report them. */
-  withVersions(answer: StatusAnswer): Promise<StatusAnswer>;
   /** Returns the status as soon as any one process may stop. @throws KvError */
   waitUntilStoppable(seconds: number): Promise<StatusAnswer>;
   /** Delivers the current keys with this prefix, then their changes, until the user stops it. */

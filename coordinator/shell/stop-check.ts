@@ -33,7 +33,7 @@ export class StopCheck {
     if (obstacles.length > 0) return this.blocked(obstacles);
     if (this.#steady?.epoch !== answer.epoch) this.#steady = { epoch: answer.epoch, sinceMs: nowMs };
     const steadyMs = nowMs - this.#steady.sinceMs;
-    const behind = answer.nodes.filter((node) => isCatchingUp(node, steadyMs));
+    const behind = answer.nodes.filter(({ catchingUp }) => catchingUp);
     return { mayStop: behind.length === 0 && steadyMs >= STEADY_MS, obstacles: behind.map(catchUpText) };
   }
 
@@ -72,15 +72,6 @@ function nodeObstacle({ id, state, keys, diskFull, damage }: NodeStatus): string
   if (keys === null) return `node ${id} does not answer`;
   if (state !== "up") return `node ${id} is ${state}`;
   return diskFull ? `the disk of node ${id} is full` : undefined;
-}
-
-/**
- * A leader of 0.9.0 gives no verdict. Under steady writes, no poll may find all its nodes in sync,
- * so it is enough that each was in sync at some moment since all processes answer.
- */
-function isCatchingUp({ catchingUp, behindMs }: NodeStatus, steadyMs: number): boolean {
-  // The margin is for an answer that was slow to arrive.
-  return catchingUp ?? (behindMs !== null && behindMs >= steadyMs - STEADY_MS);
 }
 
 function catchUpText({ id, missed, unchecked }: NodeStatus): string {

@@ -57,7 +57,7 @@ export interface PlanAnswer extends Ok {
 export interface OpsAnswer extends Ok {
   /** How long this leader has led. Older operations are not listed. */
   readonly leaderSinceMs: number;
-  /** The share of a node's time for moves and repairs, in percent. A leader of 0.9.0 omits it. */
-  readonly pace?: number;
+  /** The share of a node's time for moves and repairs, in percent. */
+  readonly pace: number;
   readonly operations: readonly OperationStatus[];
 }

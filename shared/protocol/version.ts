@@ -15,19 +15,15 @@ import { isOperation, OPERATIONS, type OperationSpec, type Since } from "./opera
 
 type Message = Readonly<Record<string, unknown>>;
 
-export const REVISION = 7;
+export const REVISION = 8;
 const REVISION_OLDEST = REVISION - 1;
 
 /** As in package.json, which an update replaces under a running process, and a bundle may lack. */
 export const SOFTWARE_VERSION = "0.11.0";
-/** The only supported release whose servers do not report their version. */
-export const UNREPORTED_VERSION = "0.9.0";
 
 /** The release of a server, from its answer to `hello` or `stats`. Null if it is unknown. */
-export function softwareVersionOf({ status, version, revision }: Message): string | null {
-  if (status !== "ok") return null;
-  if (typeof version === "string") return version;
-  return revision === undefined || revision === REVISION_OLDEST ? UNREPORTED_VERSION : null;
+export function softwareVersionOf({ status, version }: Message): string | null {
+  return status === "ok" && typeof version === "string" ? version : null;
 }
 
 /** Clients up to 0.4.0 use a feature only if the `hello` of a coordinator has its flag. */

@@ -152,7 +152,14 @@ test(
   },
 );
 
-const LATER_WORKERS = [RELEASES.fifth, RELEASES.sixth, RELEASES.seventh, RELEASES.eighth, RELEASES.ninth];
+const LATER_WORKERS = [
+  RELEASES.fifth,
+  RELEASES.sixth,
+  RELEASES.seventh,
+  RELEASES.eighth,
+  RELEASES.ninth,
+  RELEASES.tenth,
+];
 const MIXED = [
   { commit: RELEASES.fourth, servers: "new" },
   { commit: PREVIOUS_RELEASE, servers: "its" },

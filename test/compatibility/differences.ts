@@ -7,16 +7,7 @@ export interface Intended {
   readonly answers: readonly string[];
 }
 
-export const INTENDED: readonly Intended[] = [
-  {
-    reason: "`ifVersion: null` was refused, and now means that the key must be absent.",
-    answers: ["put with ifVersion = null", "delete with ifVersion = null"],
-  },
-  {
-    reason: "A standby forwards a request, because `fetch` drops the token when it follows a redirect.",
-    answers: ["GET /keys of a standby"],
-  },
-];
+export const INTENDED: readonly Intended[] = [];
 
 /** The calls that write, by their owner. */
 const WRITERS = {

@@ -6,7 +6,7 @@ import type { Json, Report } from "./program/answers.ts";
 
 export const RECORD_FILE = path.join(import.meta.dirname, "record.ndjson");
 /** Several, so that a round trip which one release has added does not become the standard. */
-export const NETWORK_RELEASES = ["538131d1", "6cfb7d0c", "15c50c19", "180935a8", "c56ad686"];
+export const NETWORK_RELEASES = ["538131d1", "6cfb7d0c", "15c50c19", "180935a8", "c56ad686", "7a17ca19"];
 
 /** With the answers to program/network/. */
 export function networkRecordFile(release: string): string {

@@ -9,7 +9,7 @@ import { Authority } from "../support/certificates.ts";
 import { PATIENT_FLAGS } from "../support/patient.ts";
 import { soon, until } from "../support/polling.ts";
 import { freePort } from "../support/ports.ts";
-import { hasReleases, PREVIOUS_RELEASE } from "../support/processes/release.ts";
+import { hasReleases, PREVIOUS_RELEASE, RELEASES } from "../support/processes/release.ts";
 import { blockWith, composeServices, type Service, servicesOf, type Tool, TOOLS } from "./services.ts";
 
 const TOKEN = "the-token-of-this-cluster";
@@ -20,6 +20,8 @@ const FILES_OF_SECRETS: Readonly<Record<string, readonly string[]>> = {
   "holdfast-read-token": ["read-token"],
   "holdfast-tls": ["ca.pem", "cert.pem", "key.pem"],
 };
+/** Those of 0.9.0 are the last without HOLDFAST_SECRETS. */
+const OLD_FILES = [RELEASES.tenth, PREVIOUS_RELEASE];
 const CURL_TLS = "--cacert secrets/ca.pem --cert secrets/cert.pem --key secrets/key.pem";
 
 /** Without a read token. */
@@ -119,10 +121,10 @@ describe.each(TOOLS)("%s", (tool) => {
       });
   }
 
-  test.skipIf(!hasReleases())("the files of the previous release start today's programs", async () => {
+  test.skipIf(!hasReleases()).for(OLD_FILES)("the files of %s start today's programs", async (release) => {
     await using terminal = await Terminal.open();
     await writeOldSecrets(terminal, tool);
-    await expectScrapes(terminal, await startAll(terminal, tool, PREVIOUS_RELEASE), TOKEN, NEW_TOKEN);
+    await expectScrapes(terminal, await startAll(terminal, tool, release), TOKEN, NEW_TOKEN);
   });
 
   test("today's files work with the secrets of 0.9.0", async () => {

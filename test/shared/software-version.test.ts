@@ -6,7 +6,7 @@ test("servers report the version of package.json", () => {
   expect(SOFTWARE_VERSION).toBe(ownVersion());
 });
 
-test("an error, or the hello of 0.8.0, is not taken for 0.9.0", () => {
-  const answers = [{ status: "error" }, { status: "ok", revision: 5 }, { status: "ok", revision: 6 }];
-  expect(answers.map(softwareVersionOf)).toEqual([null, null, "0.9.0"]);
+test("an error, or an answer without a version, names no release", () => {
+  const answers = [{ status: "error", version: "0.10.0" }, { status: "ok" }, { status: "ok", version: "0.10.0" }];
+  expect(answers.map(softwareVersionOf)).toEqual([null, null, "0.10.0"]);
 });

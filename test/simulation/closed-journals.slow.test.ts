@@ -1,34 +1,16 @@
 // A handover costs only the work that is open (T16), and loses no transaction by that.
 import { describe, expect, test } from "vitest";
 import { SEED } from "../support/seed.ts";
-import { COORDINATORS } from "./scenarios/leader-faults.ts";
 import { CLOSED_JOURNAL_SCRIPTS, commitOf, prepareHandover } from "./scripts/closed-journals.ts";
 import { bookOnA, TAKE_SEAT, TICKET } from "./scripts/recovery.ts";
 import { A, B, C, FIRST, KEY, runScript, ScriptedCluster, SECOND, writes } from "./scripts/script.ts";
 import { FORCE_A, leaveOutB, loseA } from "./scripts/stale-copies.ts";
-
-/** A coordinator of 0.9.0 neither sends the promise nor reads it. */
-function actAsPreviousRelease(cluster: ScriptedCluster, coordinator: string): void {
-  cluster.drop(({ from, to, message }) => {
-    if (from === coordinator || to === coordinator) Reflect.deleteProperty(message, "journalsClosedAt");
-    return false;
-  });
-}
 
 describe.each(Object.entries(CLOSED_JOURNAL_SCRIPTS))(`%s (seed ${SEED})`, (rule, script) => {
   test("is needed with two copies, too", async () => {
     const paired = { ...script, copies: 2 };
     expect(await runScript(paired, SEED, [])).toEqual(script.withRule);
     expect(await runScript(paired, SEED, [rule])).toEqual(script.withoutRule);
-  });
-
-  test.each(COORDINATORS)("holds if %s runs the previous release", async (old) => {
-    const run = (cluster: ScriptedCluster): unknown => {
-      actAsPreviousRelease(cluster, old);
-      return script.run(cluster);
-    };
-    const recovers = rule === "T16" && (old === FIRST || old === SECOND);
-    expect(await runScript({ ...script, run }, SEED, [])).toEqual(recovers ? script.withoutRule : script.withRule);
   });
 });
 

@@ -186,8 +186,7 @@ export const OPS: CommandSpec = {
     const none = answer.operations.length === 0;
     const lines = none ? ["There are no operations."] : operationLines(answer.operations, context.style);
     const since = `Includes everything since this leader was elected, ${durationText(answer.leaderSinceMs)} ago.`;
-    const pace = answer.pace === undefined ? [] : [paceText(answer.pace)];
-    return { lines: [...lines, ...pace, context.style.dim(since)], json: withoutId(answer) };
+    return { lines: [...lines, paceText(answer.pace), context.style.dim(since)], json: withoutId(answer) };
   },
 };
 

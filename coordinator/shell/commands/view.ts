@@ -100,10 +100,10 @@ export const STATUS: CommandSpec = {
   run: async (context, args) => {
     const seconds = numberOption(args, "wait", WAIT_SECONDS);
     if (seconds !== undefined) {
-      const stoppable = await context.withVersions(await context.waitUntilStoppable(seconds));
+      const stoppable = await context.waitUntilStoppable(seconds);
       return { lines: ["Any one process may stop now."], json: withoutId(stoppable) };
     }
-    const answer = await context.withVersions(await context.call<"status">({ op: "status" }));
+    const answer = await context.call<"status">({ op: "status" });
     const id = args.words["id"] ?? (context.connection.kind === "node" ? context.connection.name : undefined);
     if (id === undefined) {
       const lines = statusLines(answer, context.style, (node) => context.restartCommand(answer.cluster, node));
@@ -125,7 +125,7 @@ export const NODES: CommandSpec = {
   details: NODE_COLUMNS,
   examples: ["nodes"],
   run: async (context) => {
-    const answer = await context.withVersions(await context.call<"status">({ op: "status" }));
+    const answer = await context.call<"status">({ op: "status" });
     const { nodes, coordinatorVersions } = answer;
     const lines = nodes.length === 0 ? [NO_NODES] : nodeLines(nodes, context.style);
     return {

@@ -58,7 +58,7 @@ export class Turn {
   #session: Session | null = null;
   #hasLost = false;
   #lossesInTurn = 0;
-  /** The leader has not taken its last claim, as one of 0.9.0 never does. */
+  /** The leader has not taken its last claim. */
   #isUnavailable = false;
   /** How long the last run has taken up to its commit. */
   #functionMs = 0;

@@ -65,7 +65,7 @@ describe.for(["this", "the previous"])("with servers of %s release", (release) =
     await cluster.kill("C");
     await fill(cluster, 5_000);
     const down = (await cluster.call({ op: "status" })).nodes.find(({ id }) => id === "C");
-    expect(down?.catchingUp).toBe(isOld ? undefined : true);
+    expect(down?.catchingUp).toBe(true);
     const waiting = wait("--json");
     await cluster.startNode("C");
     const { nodes } = JSON.parse((await waiting.ended).stdout) as StatusAnswer;

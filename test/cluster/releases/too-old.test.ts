@@ -16,7 +16,7 @@ const TOO_OLD = Object.values(RELEASES).filter((commit) => commit !== PREVIOUS_R
 /** Their votes name no incarnation, so a new coordinator is not even elected (N1). */
 const CANNOT_VOTE: readonly string[] = [RELEASES.first, RELEASES.second];
 
-describe.skipIf(!hasReleases()).each(variants([RELEASES.ninth], TOO_OLD, 2))("servers of %s", (commit) => {
+describe.skipIf(!hasReleases()).each(variants([RELEASES.tenth], TOO_OLD, 2))("servers of %s", (commit) => {
   let cluster: ClusterProcess;
   const started: NodeProcess[] = [];
 

@@ -56,11 +56,6 @@ test("the leader's verdict decides about a node that is always a little behind",
   expect(mayStop(...answers)).toEqual([false, false, true]);
 });
 
-test("without that verdict, a node must have been in sync during the wait", () => {
-  const answers = [0, STEADY_MS, 2 * STEADY_MS, 50].map((behindMs) => withA({ behindMs }));
-  expect(mayStop(...answers)).toEqual([false, false, false, true]);
-});
-
 test.each(["--wait 0", "--wait 86401", "--wait 1.5", "--wait -1", "--wait 5m", "--wait=", "--wait A", "A --wait"])(
   "status %s is refused before any request",
   async (words) => {

@@ -20,11 +20,6 @@ import { FOLDER, quoted, ROOT, sh } from "./shell.ts";
 
 const SERVICE = "holdfast-coordinator.holdfast.svc";
 const UPDATE = "apply holdfast && holdfast status --wait";
-/** What a command needs in a pod of 0.9.0. */
-const OLD_FLAGS = [
-  "--token-file /etc/holdfast/token/token --tls-ca /etc/holdfast/tls/ca.pem",
-  "--tls-cert /etc/holdfast/tls/cert.pem --tls-key /etc/holdfast/tls/key.pem",
-].join(" ");
 const SAMPLE_MS = 200;
 const LOG_LINES_SHOWN = 40;
 
@@ -62,7 +57,7 @@ async function startRelease(): Promise<void> {
     `git -C ${quoted(ROOT)} show ${OLD_RELEASE}:deploy/kubernetes/holdfast.yaml | kubectl -n holdfast apply -f -`,
   );
   await allReady(3, OLD_IMAGE);
-  await expect.poll(() => members(OLD_FLAGS)).toEqual(numbered("holdfast-node", 3));
+  await expect.poll(() => members()).toEqual(numbered("holdfast-node", 3));
 }
 
 async function startLoad(): Promise<Load> {
@@ -81,13 +76,14 @@ async function startLoad(): Promise<Load> {
 
 async function update(image: string, nodes: number): Promise<void> {
   checkOut(image);
+  const running = (await pods()).filter(isReady).length;
   const updating = follow(UPDATE);
   expect(await fewestReadyDuring(updating)).toBe(nodes + 1);
   expect(await podSummaries()).toEqual(readyPods(nodes, image));
   expect(await members()).toEqual(numbered("holdfast-node", nodes));
   expect(await strategies()).toBe("RollingUpdate RollingUpdate");
-  // One after each pod, and the manual's own. The first pod is too old for it, or does not run.
-  expect((await updating).stdout.match(/may stop now/g)).toHaveLength(nodes + 3);
+  // One before each pod that runs, one at the end, and the manual's own.
+  expect((await updating).stdout.match(/may stop now/g)).toHaveLength(running + 2);
 }
 
 async function fewestReadyDuring(work: Promise<unknown>): Promise<number> {
@@ -194,8 +190,8 @@ function readyPods(nodes: number, image: string): unknown[] {
 }
 
 /** The nodes that hold slots. */
-async function members(flags = ""): Promise<string[]> {
-  const { stdout } = await withHoldfast(`holdfast status --json ${flags}`);
+async function members(): Promise<string[]> {
+  const { stdout } = await withHoldfast("holdfast status --json");
   const { nodes } = JSON.parse(stdout) as { readonly nodes: readonly { id: string; slots: number }[] };
   return nodes.flatMap(({ id, slots }) => (slots > 0 ? id : [])).sort();
 }

@@ -30,7 +30,7 @@ export class Machines {
   readonly tls: TlsMaterial;
   readonly #folder: string;
   readonly #firstPort: number;
-  /** The options of every process, which 0.9.0 needs. Empty with HOLDFAST_SECRETS. */
+  /** The options of every process. Empty with HOLDFAST_SECRETS. */
   #security: readonly string[];
   #environment: readonly string[] = [];
   #coordinatorFlags: readonly string[] = [];

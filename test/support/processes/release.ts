@@ -31,9 +31,10 @@ export const RELEASES = {
   eighth: "15c50c19",
   ninth: "180935a8",
   tenth: "c56ad686",
+  eleventh: "7a17ca19",
 } as const;
 /** New processes work with its servers, and refuse those of the others. */
-export const PREVIOUS_RELEASE = RELEASES.tenth;
+export const PREVIOUS_RELEASE = RELEASES.eleventh;
 
 /** Whether the history has all releases. A shallow clone has not. */
 export function hasReleases(): boolean {

@@ -199,7 +199,7 @@ export async function useAdministration(cluster: Cluster): Promise<void> {
   const standby = start("runtime", `serve ${place} --port ${freePort()} --http ${http} ${TOKEN_FILES}`);
   await ask("GET /keys of a standby", () =>
     eventually(async () => {
-      const answer = await request({ ...cluster, url: `http://127.0.0.1:${http}` }, "GET /keys");
+      const answer = await request({ ...cluster, url: `http://127.0.0.1:${http}` }, "GET /keys?prefix=feed:");
       return answer.status !== 503 && answer; // until it has found the leader
     }),
   );
