@@ -295,6 +295,31 @@ function booking(random: Random): Scenario {
   return { ...(chance(random, 0.25) ? embedded(random, cluster) : cluster), slots: 16 };
 }
 
+/** Writes in doubt meet scanning transactions, whose leader dies after their commit (C21). */
+function invoicing(random: Random): Scenario {
+  const timeoutMs = pick(random, [2_000, 10_000]);
+  return {
+    ...only(random, 1, { does: "invoices", clients: 1, rounds: 5, pauseMsMax: 500, timeoutMs }),
+    // An intent names a slot that its transaction does not change.
+    slots: 16,
+    nodes: pick(random, [3, 3, 4]),
+    zones: false,
+    faults: pick<readonly Fault[]>(random, [
+      [],
+      [],
+      [],
+      ["hand over", "break connections"],
+      ["pause node", "stall disk"],
+    ]),
+    faultEveryMs: 3_000,
+    lateness: pick(random, [0, 1]),
+    delayMsMax: pick(random, [1, 3, 20]),
+    syncMsMax: pick(random, [3, 30]),
+    quorumReaders: false,
+    pubsub: false,
+  };
+}
+
 /** Transactions compete for one counter. Half of the runs have no fault, and must be fair (T17). */
 function contending(random: Random): Scenario {
   const applications = {
@@ -343,6 +368,7 @@ export const APPLICATION_SHAPES = {
   erasing,
   collections,
   booking,
+  invoicing,
   contending,
   viewing,
 } as const;

@@ -6,6 +6,7 @@ import { BusyCounter } from "./busy-counter.ts";
 import { CollectionUsers } from "./collections/collections.ts";
 import { CutPipelines } from "./pipelines/cut-pipelines.ts";
 import { ErasedStream } from "./erased-stream.ts";
+import { Invoices } from "./invoices.ts";
 import { LateWriters } from "./late-writers.ts";
 import { libraryClient } from "./library-client.ts";
 import { LiveQueries } from "./live-queries/live-queries.ts";
@@ -41,6 +42,7 @@ const APPLICATIONS = {
   refills: RefilledStream,
   erases: ErasedStream,
   bookings: Bookings,
+  invoices: Invoices,
   busyCounter: BusyCounter,
   liveQueries: LiveQueries,
   collections: CollectionUsers,
