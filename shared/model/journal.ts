@@ -5,8 +5,13 @@ import { slotOf } from "./hash.ts";
 import { SLOTS } from "../limits.ts";
 import { compare, highest, RawValue, type Version, type WireValue, ZERO } from "./record.ts";
 
-/** What the transaction writes in this slot. Expiries are in ms of the cluster's time. 0: never. */
-export type JournalWrite = readonly [key: string, value: WireValue | null, expiresAt: number];
+/**
+ * What the transaction writes to a key. Expiries are in ms of the cluster's time. 0: never.
+ *
+ * `replaced` is the origin that it has read under the key's lock, for the receipt (C21). It is
+ * missing if it has read none, in an embedded store, and in the records of releases up to 0.10.0.
+ */
+export type JournalWrite = readonly [key: string, value: WireValue | null, expiresAt: number, replaced?: Version];
 
 /** A transaction's entry in the journal of one of its slots. */
 export interface JournalRecord {

@@ -68,22 +68,27 @@ async function problemsOf(world: World, { name, clients, callers }: Group): Prom
   return problems.map((problem) => `${name}: ${problem}`);
 }
 
-describe.each(Object.entries(FAULTS))(`with the leader %s (seed ${SEED})`, (_name, fault) => {
-  test("no everyday call fails, from one client or from three", async () => {
-    const cluster = new ScriptedCluster(SEED, new Set(), { readCache: true });
-    const { world } = cluster;
-    const problems = await withDefaults(cluster, async () => {
-      // docs/guarantees.md: a write that this leader refuses cannot follow a later, unknown one.
-      const kinds = Object.keys(EVERYDAY_CALLS).filter(
-        (kind) => fault !== secludeLeader || !kind.endsWith("times out"),
-      );
-      const groups = await Promise.all(kinds.flatMap((kind) => [1, 3].map((size) => connectGroup(world, kind, size))));
-      world.timers.after(FAULT_AT_MS, () => fault(world));
-      return (await Promise.all(groups.map((group) => problemsOf(world, group)))).flat();
-    });
-    expect(problems).toEqual([]);
-    expect(world.leader?.process.name).toBe(SECOND);
+async function expectNoProblems(cluster: ScriptedCluster, fault: (world: World) => void): Promise<void> {
+  const { world } = cluster;
+  const problems = await withDefaults(cluster, async () => {
+    // docs/guarantees.md: a write that this leader refuses cannot follow a later, unknown one.
+    const kinds = Object.keys(EVERYDAY_CALLS).filter((kind) => fault !== secludeLeader || !kind.endsWith("times out"));
+    const groups = await Promise.all(kinds.flatMap((kind) => [1, 3].map((size) => connectGroup(world, kind, size))));
+    world.timers.after(FAULT_AT_MS, () => fault(world));
+    return (await Promise.all(groups.map((group) => problemsOf(world, group)))).flat();
   });
+  expect(problems).toEqual([]);
+  expect(world.leader?.process.name).toBe(SECOND);
+}
+
+// With an etcd, the successor reads the journals, because the leader does not close them (T16).
+test.each([false, true])("no everyday call fails in a handover with records of 0.10.0 (etcd: %s)", (etcd) =>
+  expectNoProblems(new ScriptedCluster(SEED, new Set(["C21-recorded"]), { readCache: true, etcd }), FAULTS["stopped"]!),
+);
+
+describe.each(Object.entries(FAULTS))(`with the leader %s (seed ${SEED})`, (_name, fault) => {
+  test("no everyday call fails, from one client or from three", () =>
+    expectNoProblems(new ScriptedCluster(SEED, new Set(), { readCache: true }), fault));
 
   test("1,000 pending increments of one key are each applied once", async () => {
     const cluster = new ScriptedCluster(SEED, new Set(), { readCache: true });

@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import { expect } from "vitest";
 import type { KvClient } from "../../shared/client/client.ts";
-import { ATOMIC_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT } from "../../shared/limits.ts";
+import { ATOMIC_BYTES_MAX, ATOMIC_KEYS_MAX, VALUE_BYTES_MAX_DEFAULT } from "../../shared/limits.ts";
 import { type Pairs, type Value } from "./value-paths.ts";
 
 /** Each makes a value of exactly so many bytes. */
@@ -21,6 +21,12 @@ export function largestPairs(prefix: string, filling: Filling): Pairs {
   const rest = ATOMIC_BYTES_MAX - 2 * VALUE_BYTES_MAX_DEFAULT - 3 * Buffer.byteLength(`${prefix}0`);
   const sizes = [VALUE_BYTES_MAX_DEFAULT, VALUE_BYTES_MAX_DEFAULT, rest];
   return sizes.map((bytes, at) => [`${prefix}${at}`, FILLINGS[filling](bytes)]);
+}
+
+/** The most keys, which together reach the limit. */
+export function widestPairs(prefix: string, filling: Filling): Pairs {
+  const keys = Array.from({ length: ATOMIC_KEYS_MAX }, (_, at) => `${prefix}${at}`);
+  return keys.map((key) => [key, FILLINGS[filling](ATOMIC_BYTES_MAX / keys.length - Buffer.byteLength(key))]);
 }
 
 export function commitPairs(kv: KvClient, pairs: Pairs): Promise<{ readonly version: string }> {

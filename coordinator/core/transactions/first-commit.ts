@@ -59,7 +59,7 @@ export function* readForReceipts(
   waits: Waits,
 ): Coroutine<KvError | undefined> {
   if (epoch.ownLog || !isUnordered(atomic.operation)) return undefined;
-  if (atomic.changes.some(({ key }) => (locks.get(key) as LockedKey).isRead)) return undefined;
+  if (atomic.changes.some(({ key }) => (locks.get(key) as LockedKey).replaced)) return undefined;
   const uncached: LockedKey[] = [];
   for (const key of keysToTrace(atomic)) {
     const locked = locks.get(key) as LockedKey;

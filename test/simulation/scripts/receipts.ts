@@ -1,4 +1,5 @@
 // Scripted scenarios for retries whose key was written since their first attempt (C21).
+import { rangeVersion } from "../../../shared/protocol/range-check.ts";
 import type { Message } from "../world/network.ts";
 import { damageValue } from "./healing.ts";
 import { retryFields } from "./retries.ts";
@@ -87,10 +88,52 @@ function recoveredOverAbandoned(diesAfterRepair: boolean): Script {
       deliverBobs();
       return [resultOf(cluster.ask({ ...retry, timeoutMs: 10_000 })), cluster.get()];
     },
-    withRule: ["TIMEOUT", "1"],
+    withRule: ["101", "101"],
     withoutRule: ["100", "1"],
   };
 }
+
+/**
+ * Only A gets Ann's put. Bob's transaction finds the partition empty at B and C, which settles
+ * nothing, and its leader dies before it writes the key. The next one repairs it to Ann's value.
+ */
+const RECOVERED_AFTER_RANGE: Script = {
+  run(cluster) {
+    const { world } = cluster;
+    const [prefix, key] = ["invoices~", "invoices~1"];
+    const first = { op: "put", key, value: "ann", ifAbsent: true, operation: "ann#1" };
+    const retry = { ...first, ...retryFields(cluster) };
+    const deliverAnns = cluster.drop(writes({ to: [B, C], value: "ann" }));
+    cluster.ask({ ...first, timeoutMs: 50 });
+    const hearA = cluster.drop(sentBy(A));
+    const deliverBobs = cluster.drop(writes({ key, value: "bob" }));
+    const checks = [{ key: prefix, from: "", version: rangeVersion(prefix, []) }];
+    cluster.must({ op: "atomic", checks, changes: [{ op: "put", key, value: "bob" }], operation: "bob!1" });
+    world.crashNode(B);
+    hearA();
+    cluster.failOver();
+    deliverAnns();
+    deliverBobs();
+    return [resultOf(cluster.ask({ ...retry, timeoutMs: 10_000 })), cluster.get(key)];
+  },
+  withRule: ["TIMEOUT", "bob"],
+  withoutRule: ["ok", "bob"],
+};
+
+/** Ann's increment is applied. Bob's transaction follows it, and is finished by the next leader. */
+const RECOVERED_AFTER_APPLIED: Script = {
+  run(cluster) {
+    const first = { ...INCREMENT, by: "100", operation: "ann#1" };
+    const retry = { ...first, ...retryFields(cluster) };
+    cluster.must(first);
+    cluster.drop(writes({ from: FIRST, key: KEY, value: "101" }));
+    cluster.must({ op: "atomic", changes: [INCREMENT], operation: "bob!1" });
+    cluster.failOver();
+    return [resultOf(cluster.ask(retry)), cluster.get()];
+  },
+  withRule: ["100", "101"],
+  withoutRule: ["TIMEOUT", "101"],
+};
 
 export const RECEIPT_SCRIPTS: Scripts = {
   C21: { run: retriesOf(INCREMENT), withRule: ["1", "3", "3"], withoutRule: ["3", "4", "4"] },
@@ -145,6 +188,8 @@ export const RECEIPT_SCRIPTS: Scripts = {
 
   "C21-recovered": recoveredOverAbandoned(false),
   "C21-repaired": recoveredOverAbandoned(true),
+  "C21-range": RECOVERED_AFTER_RANGE,
+  "C21-recorded": RECOVERED_AFTER_APPLIED,
 
   "C21-order": overtakenDelete("ann#9", "ann#10"),
   "C21-old-id": overtakenDelete("ann:2", "ann:1"),
