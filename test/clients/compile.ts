@@ -11,14 +11,17 @@ const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 /** The manual says that examples use this client unless they have their own. */
 const GLOBALS = 'import type { KvClient } from "holdfast"; declare global { const kv: KvClient; }';
 
-/** @returns the compiler's errors */
-export function compile(programs: Readonly<Record<string, string>>, options: object = {}): string {
+/**
+ * @param holdfast The folder of the package.
+ * @returns the compiler's errors
+ */
+export function compile(programs: Readonly<Record<string, string>>, options: object = {}, holdfast = ROOT): string {
   const folder = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-types-"));
   onTestFinished(() => fs.rmSync(folder, { recursive: true, force: true }));
   const project = path.join(folder, "project");
   for (const name of ["node_modules", "project"]) fs.mkdirSync(path.join(folder, name));
-  fs.symlinkSync(ROOT, path.join(folder, "node_modules/holdfast"));
-  for (const name of ["node_modules/@opentelemetry", "node_modules/bullmq"])
+  fs.symlinkSync(holdfast, path.join(folder, "node_modules/holdfast"));
+  for (const name of ["node_modules/@opentelemetry", "node_modules/bullmq", "node_modules/csv-parse"])
     fs.symlinkSync(path.join(ROOT, name), path.join(folder, name));
   if (HAS_PACKAGES) fs.symlinkSync(PACKAGES, path.join(project, "node_modules"));
 

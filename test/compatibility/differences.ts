@@ -43,3 +43,22 @@ export const EXTRA_ROUND_TRIPS: readonly Intended[] = [
     answers: ["KvClient.lock", "KvClient.lock with waitMs"].flatMap((call) => [call, `${call} after a pause`]),
   },
 ];
+
+/**
+ * The methods that take `ifVersion: null` since 0.10.0. A wrapper of 0.9.0 passes their options on
+ * as `PutOptions`, which has no null, and one of 0.10.0 is given null. Only `any` would allow both,
+ * and with it every call could pass an entry for its version. Overloads do not help: a wrapper gets
+ * the union of their parameters, and `Parameters` those of the last one.
+ */
+const TAKE_NULL = [
+  ...["put", "putJson", "putMany", "delete", "deleteMany"].map((method) => `KvClient.${method}`),
+  ...["Atomic", "Transaction"].flatMap((owner) => [`${owner}.put`, `${owner}.putJson`]),
+];
+
+/** By release, the forms of cluster/releases/type-forms.ts that today's types refuse. */
+export const BROKEN_TYPE_FORMS: Readonly<Record<string, readonly string[]>> = {
+  c56ad686: TAKE_NULL.flatMap((method) => [
+    `a wrapper of ${method} reads options`,
+    `the Parameters of ${method} give options`,
+  ]),
+};

@@ -53,7 +53,7 @@ export function unexportedTypes({ entryPoints, read, constructed, opaque }: Pack
   return [...reached.keys()].slice(exported);
 }
 
-class Modules {
+export class Modules {
   readonly #read: Package["read"];
   readonly #parsed = new Map<string, readonly Node[]>();
 

@@ -22,10 +22,13 @@ const ADAPTER_PAGES = [
   "docs/migrations.md",
   "docs/queries.md",
   "docs/recipes.md",
+  "docs/records.md",
   "docs/schemas.md",
 ];
 /** In releases with collections, each example of these pages continues the one before. */
-const CONTINUOUS = ["README.md", "docs/collections.md", "docs/queries.md"];
+const CONTINUOUS = ["README.md", "docs/collections.md", "docs/queries.md", "docs/records.md"];
+/** An example of records.md imports the one before it. */
+const OWN_IMPORT = /^import .* from "\.\/schemas\.ts";$/m;
 
 const PROGRAMS = {
   a1b35d9: `
@@ -71,12 +74,39 @@ test("every write takes the version of an entry that may be absent", () => {
   expect(compile({ program })).toBe("");
 });
 
+test("the step of the manual mends a wrapper of 0.9.0, which then takes null", () => {
+  const program = `
+    import type { KvClient } from "holdfast";
+    declare function audit(options: Parameters<KvClient["put"]>[2]): void;
+    const put: KvClient["put"] = (key, value, options) => (audit(options), kv.put(key, value, options));
+    await put("a", "1", { ifVersion: null });`;
+  expect(compile({ program })).toBe("");
+});
+
+test("no write of a collection takes the transaction of a live query", () => {
+  const writes = {
+    insert: `insert({ id: "1" }, { tx })`,
+    put: `put({ id: "1" }, { tx })`,
+    update: `update("1", {}, { tx })`,
+    upsert: `upsert("id", { id: "1" }, { insert: { id: "1" }, update: {} }, { tx })`,
+    delete: `delete("1", { tx })`,
+  };
+  const users = `declare const users: import("holdfast").Collection<{ id: string }, { id: string }, {}, { id: ["id"] }>`;
+  const inside = (method: string): Record<string, string> =>
+    Object.fromEntries(
+      Object.entries(writes).map(([name, call]) => [name, `${users}; kv.${method}((tx) => users.${call}); export {};`]),
+    );
+  expect(compile(inside("transaction"))).toBe("");
+  expect(compile(inside("watchQuery")).match(/^\w+(?=\.mts)/gm)).toEqual(Object.keys(writes).toSorted());
+});
+
 test("the compiler still finds mistakes", () => {
   const errors = compile({
     count: `export const { estimate } = await kv.count({ prefix: "orders~" });`,
+    put: `export const written = kv.put("a", "1", { ifVersion: await kv.get("a") });`,
     tls: `export const options: import("holdfast").ConnectOptions = { tls: { ca: "" } };`,
   });
-  expect(errors.match(/^\w+(?=\.mts)/gm)).toEqual(["count", "tls"]);
+  expect(errors.match(/^\w+(?=\.mts)/gm)).toEqual(["count", "put", "tls"]);
 });
 
 test.skipIf(!hasHistory)("the examples of each release compile", () => {
@@ -100,7 +130,7 @@ function examples(isWanted: (page: string) => boolean): Record<string, string> {
       const blocks = codeBlocks({ path: page, text: git("show", `${commit}:${page}`) }).filter(
         ({ language }) => language === "ts",
       );
-      const whole = { text: blocks.map(({ text }) => text).join("\n"), line: 1 };
+      const whole = { text: blocks.map(({ text }) => text.replace(OWN_IMPORT, "")).join("\n"), line: 1 };
       for (const { text, line } of hasCollections && CONTINUOUS.includes(page) ? [whole] : blocks)
         if (!names.has(text)) names.set(text, `${commit}-${path.basename(page, ".md")}-${line}`);
     }

@@ -152,10 +152,9 @@ export interface RecordOptions extends CommitOptions {
   readonly tx?: Transaction | undefined;
 }
 
-/** For `insert`, `put`, `update` and `upsert` of a collection. */
+// The methods narrow `tx`, because programs extend this interface together with `RecordOptions`.
+/** For `insert`, `put`, `update` and `upsert` of a collection. They refuse a live query's `tx`. */
 export interface RecordWriteOptions extends RecordOptions {
-  /** As for a read, but not that of `kv.watchQuery`. */
-  readonly tx?: (Transaction & { readonly isReadOnly?: never }) | undefined;
   /**
    * The record and its index entries expire after this many ms. `null` means never. `update(id, {},
    * { ttlMs })` changes only the expiry. Reads do not return the expiry, so also store it in a
@@ -269,7 +268,10 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
    * @example
    * const { id } = await users.insert({ email: "ann@example.org", city: "Rome", age: 34 });
    */
-  insert(record: NewRecord<Input, Output>, options?: RecordWriteOptions): Promise<Output>;
+  insert(
+    record: NewRecord<Input, Output>,
+    options?: RecordWriteOptions & { readonly tx?: (Transaction & { readonly isReadOnly?: never }) | undefined },
+  ): Promise<Output>;
 
   /**
    * Inserts the records of an array, a generator or a stream of any length. It writes them in
@@ -309,7 +311,10 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
    * @example
    * await users.put({ id: "u1", email: "ann@example.org", city: "Oslo", age: 34 });
    */
-  put(record: Output | (NewRecord<Input, Output> & { id: string }), options?: RecordWriteOptions): Promise<Output>;
+  put(
+    record: Output | (NewRecord<Input, Output> & { id: string }),
+    options?: RecordWriteOptions & { readonly tx?: (Transaction & { readonly isReadOnly?: never }) | undefined },
+  ): Promise<Output>;
 
   /**
    * Replaces some fields of a record atomically. It keeps the other fields, and by default the
@@ -329,6 +334,7 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
     id: Output["id"],
     patch: RecordUpdate<Output, Result, Ignores>,
     options?: RecordWriteOptions & {
+      readonly tx?: (Transaction & { readonly isReadOnly?: never }) | undefined;
       /**
        * True skips the fields that are undefined in the patch, and false removes them. By default,
        * they are removed with a warning. In the result of a function, undefined always removes.
@@ -361,7 +367,10 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
       /** A patch, or a function that returns one, as for `update`. */
       readonly update: RecordUpdate<Output, Result, Ignores>;
     },
-    options?: RecordWriteOptions & { readonly ignoreUndefined?: Ignores | undefined },
+    options?: RecordWriteOptions & {
+      readonly tx?: (Transaction & { readonly isReadOnly?: never }) | undefined;
+      readonly ignoreUndefined?: Ignores | undefined;
+    },
   ): Promise<Output>;
 
   /**
@@ -373,7 +382,7 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
    */
   delete(
     id: Output["id"],
-    options?: RecordOptions & Pick<RecordWriteOptions, "tx">,
+    options?: RecordOptions & { readonly tx?: (Transaction & { readonly isReadOnly?: never }) | undefined },
   ): Promise<{ readonly found: boolean }>;
 
   /**
