@@ -3,8 +3,12 @@ import { execFileSync } from "node:child_process";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
+import { afterEach, beforeEach, describe, expect, onTestFinished, test } from "vitest";
+import { LOG_BACKLOG_BYTES_MAX } from "../../../shared/limits.ts";
 import { lastLines, openLog, readableLine, ROTATED_FILES_MAX, RotatedFile } from "../../../shared/process/log.ts";
+import { Backlog, type Write } from "../../../shared/process/logging/backlog.ts";
+import { until } from "../../support/polling.ts";
+import { LogPipe } from "../../support/processes/log-pipe.ts";
 
 let folder = "";
 let file = "";
@@ -119,18 +123,64 @@ test("a crash is in the log file with its reason, in case standard error is disc
   expect(JSON.parse(crash ?? "")).toMatchObject({ level: "fatal", err: { message: "a rule was broken" } });
 });
 
-test("the log on standard error continues when a disk that was full for long has space again", () => {
-  const write = vi.spyOn(fs, "writeSync").mockImplementation(() => {
-    throw Object.assign(new Error("no space left on device"), { code: "ENOSPC" });
-  });
-  onTestFinished(() => write.mockRestore());
-  const log = openLog({ name: "runtime" });
-  for (let count = 0; count < 150; count++) log.info("x".repeat(10_000));
+test("a log that is not read keeps its first lines, and then says how many it has dropped", async () => {
+  const fifo = path.join(folder, "pipe");
+  using pipe = new LogPipe(fifo);
+  pipe.stall();
+  const log = openLog({ name: "runtime", file: fifo });
+  for (let number = 0; number < 300; number++) log.info({ number }, "x".repeat(10_000));
+  pipe.resume();
+  await until("the end of the backlog", () => pipe.text.includes("dropped"));
+  const lines = pipe.text.trimEnd().split("\n");
+  const last: unknown = JSON.parse(lines.pop() ?? "");
+  expect(lines.map((text) => (JSON.parse(text) as { number: number }).number)).toEqual([...lines.keys()]);
+  expect(last).toMatchObject({ level: "warn", dropped: 300 - lines.length });
+  expect(lines).toHaveLength(Math.floor(LOG_BACKLOG_BYTES_MAX / `${lines.at(-1)}\n`.length));
+});
+
+test("a named pipe gets the lines that were logged before its reader started", async () => {
+  const fifo = path.join(folder, "pipe");
+  execFileSync("mkfifo", [fifo]);
+  openLog({ name: "runtime", file: fifo }).info("early");
+  const reader = await fs.promises.open(fifo);
+  onTestFinished(() => reader.close());
+  expect((await reader.read()).buffer.toString()).toContain("early");
+});
+
+describe("the backlog of a log", () => {
   let written = "";
-  write.mockImplementation((_descriptor, text) => {
-    written += text;
-    return text.length;
+  let failure: string | undefined;
+  /** Takes three bytes at a time, which also splits characters. */
+  const backlog = (): Backlog => {
+    const decoder = new TextDecoder();
+    written = "";
+    const write: Write = (bytes) => {
+      if (failure !== undefined) throw Object.assign(new Error(failure), { code: failure });
+      const taken = bytes.subarray(0, bytes.length > 100 ? undefined : 3);
+      written += decoder.decode(taken, { stream: true });
+      return taken.length;
+    };
+    const made: Backlog = new Backlog(write, (lines) => made.write(`${lines} dropped\n`));
+    return made;
+  };
+
+  test("continues when a disk that was full for long has space again", () => {
+    const log = backlog();
+    failure = "ENOSPC";
+    const half = `${"é".repeat(LOG_BACKLOG_BYTES_MAX / 4)}\n`;
+    for (const text of ["🍎 first\n", half, half, "short, but after a gap\n"]) log.write(text);
+    failure = undefined;
+    log.write("later\n");
+    expect(written.replace(half, "half\n")).toBe("🍎 first\nhalf\n2 dropped\nlater\n");
   });
-  log.info("later".repeat(2_000));
-  expect(written.slice(-100)).toContain("later");
+
+  test("is written when the process exits", () => {
+    const before = process.listeners("exit");
+    failure = "EAGAIN";
+    backlog().write("last words\n");
+    failure = undefined;
+    for (const listener of process.listeners("exit")) if (!before.includes(listener)) listener(0);
+    expect(written).toBe("last words\n");
+    expect(process.listeners("exit")).toEqual(before);
+  });
 });
