@@ -8,7 +8,7 @@ import type { CoordinatorServer } from "../server/server.ts";
 import { type HttpOptions, type HttpServer, startHttp } from "./http-server.ts";
 import type { ProcessMetrics } from "./prometheus.ts";
 
-type FromCoordinator = "version" | "open" | "grantOf" | "processMetrics" | "backpressure";
+type FromCoordinator = "version" | "open" | "grantOf" | "awaitsApplications" | "processMetrics" | "backpressure";
 
 export interface RestOptions extends Omit<HttpOptions, FromCoordinator> {
   readonly security: Security;
@@ -23,6 +23,7 @@ export function startRest(server: CoordinatorServer, { aboutProcess, ...options 
     version: ownVersion(),
     open: (answered, caller) => server.openLocalClient(answered, caller),
     grantOf: (identity) => server.grantOf(identity),
+    awaitsApplications: () => server.awaitsApplications,
     processMetrics: {
       ...aboutProcess,
       series: () => server.series(),

@@ -56,7 +56,7 @@ export type Identity = AppIdentity | { readonly operator: string };
 export const APP_TOKEN_START = "holdfast-app-";
 /** Written as hexadecimal digits, which need no escaping in a Redis URL. */
 export const APP_TOKEN_RANDOM_BYTES = 20;
-const APP_TOKEN_CHARS = APP_TOKEN_START.length + 2 * APP_TOKEN_RANDOM_BYTES;
+export const APP_TOKEN_CHARS = APP_TOKEN_START.length + 2 * APP_TOKEN_RANDOM_BYTES;
 
 const APP_TOKEN_FORM = /^holdfast-app-[0-9a-f]{40}$/;
 /** Operators are advised to generate 64 digits, so that many are no damaged token. */

@@ -31,7 +31,7 @@ const HERE = "this coordinator";
 /** A client without requests is closed after this time. */
 const IDLE_MS = 10_000;
 /** The deadline of a request without a `timeoutMs`. A failover takes 1 to 3 s. */
-const LEASED_MS_DEFAULT = 5_000;
+export const LEASED_MS_DEFAULT = 5_000;
 
 interface SharedClient extends RetryContext {
   readonly grant: Grant | undefined;

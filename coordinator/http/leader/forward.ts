@@ -20,6 +20,7 @@ import { monotonicMs } from "../../../shared/process/clock.ts";
 import { type Backend, needsLeader, redirectBackend } from "../backend.ts";
 import { isFromCoordinator, wantsForwarding } from "../callers.ts";
 import type { Lease, LibraryClients } from "./clients.ts";
+import { shortenDeadline } from "./early-requests.ts";
 import type { PlainReply, PlainRequest, PlainRoute } from "../plain.ts";
 import { askLeader, leaderHttpOf, passBack } from "./proxy.ts";
 import type { Route } from "../routes.ts";
@@ -50,6 +51,7 @@ export class Forwarder {
   /** Wraps a route so that it also works while another coordinator leads. */
   route<Kind extends Route | PlainRoute>(route: Kind): Kind {
     const handle: PlainRoute["handle"] = async (request, reply) => {
+      shortenDeadline(route, request);
       try {
         return await (route as PlainRoute).handle(request, reply);
       } catch (error) {
