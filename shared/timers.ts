@@ -15,6 +15,7 @@ interface Entry {
 export class Timers {
   readonly #beatMsMin: number;
   #now: number;
+  #before: number;
   #uncountedMs = 0;
   #order = 0;
   readonly #heap: Entry[] = [];
@@ -25,12 +26,18 @@ export class Timers {
    */
   constructor(now: number, beatMsMin = 0) {
     this.#now = now;
+    this.#before = now;
     this.#beatMsMin = beatMsMin;
   }
 
   /** The time of the latest `advance`, less all time that did not count. */
   get now(): number {
     return this.#now;
+  }
+
+  /** What `now` was before the latest `advance`. The owner has not run in between. */
+  get before(): number {
+    return this.#before;
   }
 
   /** The time of the latest `advance`. For comparisons with other clocks. */
@@ -71,6 +78,7 @@ export class Timers {
    * @param countedMsMax How much of the time since the last call counts.
    */
   advance(now: number, countedMsMax = Infinity): void {
+    this.#before = this.#now;
     this.#uncountedMs += Math.max(0, now - this.realNow - countedMsMax);
     this.#now = Math.max(this.#now, now - this.#uncountedMs);
     for (let top = this.#heap[0]; top && this.#isDue(top, now); top = this.#heap[0]) {

@@ -41,7 +41,7 @@ export class Voter {
     return voter !== undefined && compare(voter.ballot, this.#learned.ballot) >= 0 ? voter : this.#learned;
   }
 
-  inspection(): PendingAnswer {
+  inspection(advertised: string | undefined): PendingAnswer {
     const { identity, fence, voter } = this.#control.state;
     const { ballot, state } = this.newest;
     const body = {
@@ -56,6 +56,7 @@ export class Voter {
       state,
       log: this.#control.log,
       heard: this.#control.state.heard,
+      ...(advertised !== undefined && { advertised }),
     };
     return { body, durableAt: this.#control.voteDurableAt };
   }

@@ -174,6 +174,8 @@ interface Discovery {
   state: ClusterState | undefined;
   /** Addresses at which a node without data answers. */
   readonly blank: Set<string>;
+  /** Addresses at which any process answers. */
+  readonly reached: Set<string>;
   /** Where voters and members have answered. */
   readonly found: FoundVoter[];
   /** The highest epoch seen so far. */
@@ -188,16 +190,20 @@ export function* campaign(candidate: VoterCandidate, options: CampaignOptions): 
     ballot: newest?.ballot ?? ZERO,
     state: newest?.state,
     blank: new Set(),
+    reached: new Set(),
     found: [],
     epoch: options.minEpoch,
   };
   const answered = yield* discover(candidate, known);
-  if (!known.state)
+  if (!known.state) {
+    for (const address of known.reached) candidate.voters.redial(address);
     return { type: "waiting", missing: [], ...explainBlankNodes(known, candidate.knownAddresses, false) };
+  }
   if (known.state.voters.length === 0) return { type: "waiting", missing: [], because: STATE_IN_ETCD };
   if (!hasMajority(known.state, answered)) {
     const missing = missingVoters(known.state, answered);
     const addresses = missing.map((voter) => candidate.voters.addressOf(voter));
+    for (const address of addresses) if (known.reached.has(address)) candidate.voters.redial(address);
     const old = explainOldCopies(candidate, missing);
     if (old) return { type: "waiting", missing, ...old };
     const someDataLeft = known.state.voters.some((voter) => voter.kind === "node" && !missing.includes(voter));
@@ -243,6 +249,7 @@ function* discover(candidate: VoterCandidate, known: Discovery): Coroutine<Set<s
     asked.add(address);
     const answer = candidate.voters.inspect(address);
     answer.whenDone((found) => {
+      if (succeeded(found) || found["code"] === "WRONG_NODE") known.reached.add(address);
       // V8: a coordinator gives up a vote that is listed under another of its names.
       const advertised = typeof found["address"] === "string" ? found["address"] : address;
       // The old address of a coordinator may still lead to itself.
@@ -295,11 +302,23 @@ function learnFrom(
   const found = answer as Answer & InspectResult;
   if (isNode && found.log === undefined && address !== undefined) known.tooOld = address;
   known.epoch = Math.max(known.epoch, found.promised, found.fence);
+  keepNewest(known, found.ballot, found.state);
+  if (isMisrouted(known.state, found, address)) return;
   const id = found.node ?? found.voter;
   if (typeof id === "string" && address !== undefined)
     known.found.push({ id, incarnation: found.incarnation, address });
   if (found.voter !== null) answered.add(voteOf(found.voter, found.incarnation));
-  keepNewest(known, found.ballot, found.state);
+}
+
+/**
+ * V9: whether a node answers at another member's address, but still advertises its own. It has not
+ * moved: the name is stale, and must not be stored as its address.
+ */
+function isMisrouted(state: ClusterState | undefined, found: InspectResult, address: string | undefined): boolean {
+  const { incarnation, advertised } = found;
+  if (!state || advertised === address) return false;
+  const isAtHome = state.members.some((one) => one.incarnation === incarnation && one.address === advertised);
+  return isAtHome && state.members.some((other) => other.address === address);
 }
 
 /** Keeps the state with the highest ballot. */

@@ -18,6 +18,7 @@ import type { FollowAnswer } from "../../../shared/protocol/client-messages.ts";
 import { type Ballot, type ClusterId, compare, type OwnerId, ZERO } from "../../../shared/model/record.ts";
 import { PROTOCOL_VERSIONS, refusalIfTooOld } from "../../../shared/protocol/version.ts";
 import type { Timers } from "../../../shared/timers.ts";
+import type { Answer } from "../replicas/link.ts";
 import type { Links } from "../replicas/links.ts";
 import type { AcceptedState, Agreement, CampaignResult, WonEpoch } from "./agreement.ts";
 import { NO_MAJORITY } from "./standby-list.ts";
@@ -167,7 +168,8 @@ export class Standby {
       if (address === undefined || address === this.#host.address) continue;
       const hello = links.to(address).call({ op: "hello", versions: PROTOCOL_VERSIONS }, links.timeouts.electionMs);
       hello.whenDone((answer) => {
-        if (answer["cluster"] !== cluster()) return;
+        if (answer["status"] !== "ok") return;
+        if (answer["cluster"] !== cluster()) return links.redialStranger(address);
         for (const other of (answer["others"] ?? []) as readonly string[]) voters.addKnownAddress(other);
       });
     }
@@ -204,6 +206,7 @@ export class Standby {
     while (!this.#host.stopped() && timers.now - lastSeenAt < leaderTimeoutMs) {
       if (!link.isUp("control")) {
         downSince ??= timers.now;
+        isGreeted = false; // the next connection may lead elsewhere
         if (timers.now - downSince > DISCONNECTED_MS * (1 + random())) return "vacant";
         yield* wait(sleep(timers, POLL_MS));
         continue;
@@ -220,6 +223,11 @@ export class Standby {
       const refusal = isGreeted ? undefined : refusalIfTooOld(found.address, answer);
       if (refusal) throw refusal;
       if (answer["status"] === "ok") {
+        if (!isGreeted && this.#isStranger(found, answer)) {
+          links.redialStranger(found.address);
+          yield* wait(sleep(timers, RETRY_MS));
+          return "vacant";
+        }
         lastSeenAt = timers.now;
         if (isGreeted && this.#applyFollowAnswer(answer as typeof answer & FollowAnswer)) return "handed over";
         isGreeted = true;
@@ -229,6 +237,12 @@ export class Standby {
     }
     this.#gaveUpAt = [...this.#gaveUpAt, timers.now].slice(-DOUBLINGS_MAX);
     return "suspect";
+  }
+
+  /** V9: whether another process has answered the hello for the leader. */
+  #isStranger(leader: OtherLeader, { role, cluster, address = leader.address }: Answer): boolean {
+    const isForeign = typeof cluster === "string" && cluster !== (this.#host.cluster() ?? cluster);
+    return isForeign || role === "node" || address !== leader.address;
   }
 
   /** Returns whether the leader asks this standby to take over. */

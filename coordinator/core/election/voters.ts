@@ -81,7 +81,14 @@ export class Voters {
   prevote(cluster: ClusterId, voter: Voter, epoch: number): Future<Answer> {
     const request = { cluster, voter: voter.id, epoch };
     if (voter.id === this.local.id) return this.local.prevote(request, this.#links.timers.now);
-    return this.#callWhenConnected(this.addressOf(voter), { op: "prevote", ...request });
+    const answer = this.#callWhenConnected(this.addressOf(voter), { op: "prevote", ...request });
+    answer.whenDone(({ code }) => code === "WRONG_NODE" && this.redial(this.addressOf(voter)));
+    return answer;
+  }
+
+  /** V9: another process answers at a voter's address. */
+  redial(address: string): void {
+    this.#links.redialStranger(address);
   }
 
   heartbeat(
@@ -98,7 +105,9 @@ export class Voters {
       target,
       this.#heartbeat(target, { ...heartbeat, ...(heard && { heard }) }, timeoutMs),
     );
-    answer.whenDone(({ status, log }) => {
+    answer.whenDone(({ status, code, log }) => {
+      // The handshake does this for nodes.
+      if (code === "WRONG_NODE" && target.kind === "coordinator") this.redial(this.addressOf(target));
       if (status !== "ok") return this.logs.lost(target.id);
       this.logs.record([log]);
       if (heard) this.logs.acknowledged(target.id, changes);

@@ -42,6 +42,7 @@ interface LinkHost {
   /** The cluster's time, as a heartbeat carries it. */
   readonly heartbeatTime?: () => Omit<HeartbeatTime, "epoch">;
   send(link: Link, channel: Channel, message: object): void;
+  redialStranger?(address: string): void;
 }
 
 /**
@@ -64,10 +65,14 @@ export class Link {
   readonly sent = { reads: 0, writes: 0 };
   /** Since when no operations can be sent. At first, when the link was made. */
   downSince: number;
+  /** When the control connection last came up. */
+  connectedAt = -Infinity;
   /** When the node last sent anything. */
   lastSeenAt: number | undefined;
   /** When we last closed its connections, because it was silent. */
   redialledAt = -Infinity;
+  /** When we last closed them, because the wrong process answered. */
+  leftStrangerAt = -Infinity;
   readonly #host: LinkHost;
   readonly #up: Record<Channel, boolean> = { data: false, bulk: false, control: false };
   #target: Addressed | undefined;
@@ -294,6 +299,8 @@ export class Link {
     this.#channels[waiter?.channel ?? "control"].waitingSince = this.lastSeenAt;
     if (!waiter || typeof id !== "number") return; // its call has timed out
     this.#removeWaiter(id, waiter);
+    // V9: each connection has its own lookup, and the handshake checks only one of them.
+    if (waiter.type === "ops" && message["code"] === "WRONG_NODE") this.#host.redialStranger?.(this.address);
     const rest = settleWith(waiter, message, this);
     for (const part of rest) this.#askAgain(part, waiter.channel);
     this.#sendLargeReads();
@@ -315,6 +322,7 @@ export class Link {
 
   connected(channel: Channel): void {
     this.#up[channel] = true;
+    if (channel === "control") this.connectedAt = this.#host.timers.now;
     // Only if nothing was received before: a process that hangs accepts connections, too.
     this.lastSeenAt ??= this.#host.timers.now;
   }

@@ -11,7 +11,7 @@ export type LinkEffect =
   | { readonly type: "dial"; readonly address: string }
   /** Close the connections to this address for good. */
   | { readonly type: "hangUp"; readonly address: string }
-  /** Close them and open new ones, because the node does not answer. */
+  /** Close them and open new ones, after a new lookup: the node is silent, or another one answers. */
   | { readonly type: "redial"; readonly address: string }
   | { readonly type: "send"; readonly address: string; readonly channel: Channel; readonly message: object };
 
@@ -21,6 +21,8 @@ const JOINING_MS_MAX = 10_000;
 const CHECK_MS = 200;
 /** If a check is this late, our own process was stopped or busy, and the nodes are not to blame. */
 const LATE_MS = 200;
+/** The shortest pause between two lookups of a name that leads to the wrong process. */
+const STRANGER_MS_MIN = 2_000;
 
 export class Links {
   readonly timers: Timers;
@@ -67,6 +69,14 @@ export class Links {
   release(address: string): void {
     const link = this.#links.get(address);
     if (link && !this.#askedForAt.has(address)) this.#close(address, link);
+  }
+
+  /** V9: the wrong process has answered. The name may lead to the right one by now. */
+  redialStranger(address: string): void {
+    const link = this.#links.get(address);
+    if (!link || this.timers.now - link.leftStrangerAt < STRANGER_MS_MIN) return;
+    link.leftStrangerAt = this.timers.now;
+    this.#emit({ type: "redial", address });
   }
 
   /** Size of the writes that the slowest node has not answered. */

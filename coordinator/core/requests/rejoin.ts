@@ -21,6 +21,7 @@ import { belongsToOtherCluster, handshake } from "../election/bootstrap.ts";
 import type { Voters } from "../election/voters.ts";
 import type { Leader } from "../leader.ts";
 import { checkZone } from "../rebalance/spread-zones.ts";
+import { askWitnesses, LATE_MS } from "../replicas/failure-detector.ts";
 import type { Links } from "../replicas/links.ts";
 import { type OldCopy, replacedDiskText } from "../replicas/old-copy.ts";
 
@@ -49,13 +50,14 @@ export function* rejoin(
   const found = yield* handshake(links, address);
   if (found instanceof KvError) return found;
   const { cluster, members } = leader.state;
-  if (found.cluster !== null && found.cluster !== cluster) return belongsToOtherCluster(address, found.cluster);
   const known = members.find(({ incarnation }) => incarnation === found.incarnation);
   // V6: another node may have taken the sender's address. A blank one would replace it.
   const isSender = (sender ?? found.incarnation) === found.incarnation;
   if (!isSender) {
+    if (known?.address !== address) links.redialStranger(address); // V9
     return new KvError("NODE_UNREACHABLE", `another node answers at ${address}; check --advertise`);
   }
+  if (found.cluster !== null && found.cluster !== cluster) return belongsToOtherCluster(links, address, found.cluster);
   // Before a member that has lost its disk is removed.
   const withoutZone = known ? undefined : checkZone(leader.state, node, found.zone);
   if (withoutZone) return withoutZone;
@@ -103,22 +105,27 @@ function refuseOldCopy(leader: Leader, copy: OldCopy): KvError {
 }
 
 /**
- * Whether a member still runs at its address. Takes 3 s if nothing answers there, because it may
- * only have lost its connection for a moment.
+ * V10: whether a member answers at its address, to this leader or to a witness. If not, this takes
+ * 3 s of our own running time, and until the member is down: it may only have lost its connection.
  */
-function* isAlive({ id, address, incarnation }: Member, leader: Leader, links: Links): Coroutine<boolean> {
+function* isAlive({ id, address, incarnation }: Member, { epoch }: Leader, links: Links): Coroutine<boolean> {
   const { timers } = links;
   const link = links.to(address);
-  const until = timers.now + SILENT_MS_MIN;
-  while (timers.now < until) {
-    const hello = { op: "hello", versions: PROTOCOL_VERSIONS };
-    const answer = yield* wait(link.call(hello, HELLO_TIMEOUT_MS));
+  let isWitnessed = false as boolean;
+  for (let silentMs = 0; !isWitnessed && epoch.active();) {
+    const peer = epoch.peers.get(id);
+    if (peer?.link !== link) break; // it was removed, or has joined elsewhere
+    if (silentMs >= SILENT_MS_MIN && peer.state(timers.now) === "down") break;
+    askWitnesses(epoch, peer, () => (isWitnessed = true));
+    const askedAt = timers.now;
+    const answer = yield* wait(link.call({ op: "hello", versions: PROTOCOL_VERSIONS }, HELLO_TIMEOUT_MS));
     if (answer["status"] === "ok") return answer["incarnation"] === incarnation;
+    const waitedMs = timers.now - askedAt;
     yield* wait(sleep(timers, RETRY_MS));
+    const hasStalled = timers.now - askedAt > Math.min(waitedMs, HELLO_TIMEOUT_MS) + RETRY_MS + LATE_MS;
+    if (!hasStalled) silentMs += waitedMs + RETRY_MS;
   }
-  // Other nodes may reach it although this process does not.
-  const peer = leader.epoch.peers.get(id);
-  return peer !== undefined && peer.state(timers.now) !== "down";
+  return isWitnessed;
 }
 
 /** Whether the member with this id is down, and all of its slots have other copies. */

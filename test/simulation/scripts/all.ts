@@ -16,6 +16,8 @@ import { FALLBACK_SCRIPTS } from "./fallback.ts";
 import { FULL_DISK_SCRIPTS } from "./full-disks.ts";
 import { HANDOVER_SCRIPTS } from "./handover.ts";
 import { HEALING_SCRIPTS } from "./healing.ts";
+import { NAME_SCRIPTS } from "./names.ts";
+import { STALL_SCRIPTS } from "./stalls.ts";
 import { LEADER_SCRIPTS } from "./leader.ts";
 import { LISTING_SCRIPTS } from "./listings.ts";
 import { MOVE_SCRIPTS } from "./moves.ts";
@@ -42,6 +44,8 @@ export const SCRIPTS: Scripts = {
   ...STORAGE_NODE_SCRIPTS,
   ...VOTE_SCRIPTS,
   ...ADDRESS_SCRIPTS,
+  ...NAME_SCRIPTS,
+  ...STALL_SCRIPTS,
   ...HANDOVER_SCRIPTS,
   ...LEADER_SCRIPTS,
   ...CLIENT_LIBRARY_SCRIPTS,

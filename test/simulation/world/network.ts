@@ -129,6 +129,7 @@ export class Network {
   readonly #timers: Timers;
   readonly #stream: Streams;
   readonly #ports = new Map<string, { readonly process: Process; readonly side: Side }>();
+  readonly #misrouted = new Map<string, string>();
   readonly #connections = new Set<Connection>();
   /** Partitions: "from>to". */
   readonly #blocked = new Set<string>();
@@ -159,12 +160,18 @@ export class Network {
     this.#ports.set(alias, this.#ports.get(address)!);
   }
 
+  /** New connections to the address reach another process, as through a stale DNS record. */
+  misroute(address: string, to: string): () => void {
+    this.#misrouted.set(address, to);
+    return () => void this.#misrouted.delete(address);
+  }
+
   /** Connects, and then calls `side.up` or `side.down`. */
   connect(from: Process, address: string, side: Side): void {
     const outbound = this.#stream(`link ${from.name}>${address}`);
     const inbound = this.#stream(`link ${address}>${from.name}`);
     from.after(this.#delay(outbound), () => {
-      const port = this.#ports.get(address);
+      const port = this.#ports.get(this.#misrouted.get(address) ?? address);
       const blocked = this.#isBlocked(from.name, address) || this.#isBlocked(address, from.name);
       if (!port?.process.up || blocked) {
         const refused = new Connection(0, this, end(from, side, inbound), end(from, side, outbound));

@@ -16,6 +16,7 @@ import { asSent } from "../../support/compact-line.ts";
 import type { Process } from "./process.ts";
 import type { SimulatedEtcd } from "./simulated-etcd.ts";
 import { uuid, type Streams } from "./random.ts";
+import { HonestyCheck } from "../checkers/honesty.ts";
 import type { Lineage } from "../checkers/lineage.ts";
 import { SealCheck } from "../checkers/seal-check.ts";
 
@@ -57,6 +58,8 @@ export class SimulatedCoordinator {
   readonly #delayed = new Map<number, object[]>();
   readonly #links = new Map<string, Map<Channel, Connection | undefined>>();
   #seals = new SealCheck();
+  /** Undefined in an embedded store, which does not watch its node. */
+  #honesty: HonestyCheck | undefined;
   /** The last state that this process has acted on as the leader. */
   #state: ClusterState | undefined;
   /** Pending writes of the voter file, which keep their order. */
@@ -92,6 +95,8 @@ export class SimulatedCoordinator {
     this.#seals = new SealCheck();
     this.#wakeAt = undefined;
     this.owner = uuid(random) as OwnerId;
+    const electionTimeoutMs = this.#host.electionTimeoutMs?.();
+    this.#honesty = alone() ? undefined : new HonestyCheck(electionTimeoutMs);
     this.core = new Coordinator(
       {
         owner: this.owner,
@@ -107,7 +112,7 @@ export class SimulatedCoordinator {
         random,
         wallClock: () => this.process.wallTime,
         maintenance,
-        electionTimeoutMs: this.#host.electionTimeoutMs?.(),
+        electionTimeoutMs,
         alone: alone(),
         ...(!readCache && { readCacheBytes: 0 }),
         ...(etcd && { etcd: { location: "etcd://simulated/k", prefix: "k" } }),
@@ -146,6 +151,7 @@ export class SimulatedCoordinator {
     const effects = core.handle([event], this.process.now);
     if (core.state && core.state !== this.#state) this.#host.lineage?.confirmed(core.state);
     this.#state = core.state;
+    this.#honesty?.handled(event, core, this.process.now);
     for (const effect of effects) this.#execute(effect);
     this.#wake(core.wakeAt);
   }

@@ -56,6 +56,7 @@ test("a node that was removed does not take the place of another one with its na
     recordAddress: (id: string, address: string) => void recorded.push(`${id} ${address}`),
     addressOf: ({ address }: Voter) => address,
     isOldCopy: () => false,
+    redial: () => undefined,
   } as unknown as Voters;
   const members = [{ id: "A", incarnation: "new", address: "new:1" }];
   const state = { cluster: "c", members, slots: [], voters: [voter("B")] } as unknown as ClusterState;
