@@ -129,3 +129,41 @@ describe.skipIf(!HAS_PACKAGES)("after text became a number", () => {
     await expect(pages.next()).rejects.toThrow("rewrite()");
   });
 });
+
+describe.skipIf(!HAS_PACKAGES).each(Object.entries(READERS))("%s of numbers that are read as dates", (_name, read) => {
+  const MILLISECONDS = { a: 1e12, b: 2e12, c: 3e12, d: null };
+  const TO_REWRITE = { code: "INVALID_VALUE", message: expect.stringContaining("call rewrite()") as string };
+  const COERCED = "it.coerce.date().nullable()";
+
+  async function reader(field: string, stored: Readonly<Record<string, Value>>): Promise<Users> {
+    await (await prepared(SORTED)).insertMany(Object.entries(stored).map(([id, it]) => ({ id, it })));
+    const schema = compiled("zod", `return it.object({ id: it.string(), it: ${field} })`);
+    return await prepared({ ...SORTED, schema });
+  }
+
+  test.each([COERCED, "it.preprocess((ms) => (ms === null ? ms : new Date(ms)), it.date().nullable())"])(
+    "%s of milliseconds answers a range of numbers",
+    async (field) => {
+      const users = await reader(field, MILLISECONDS);
+      expect(await read(users, { from: 2e12, to: 3e12 })).toEqual([{ id: "b", it: new Date(2e12) }]);
+      expect(new Set(idsOf({ items: await read(users, { from: 1.5e12 }) }))).toEqual(new Set(["b", "c"]));
+      expect(idsOf({ items: await read(users, { to: 2e12 }) })).toEqual(["a"]);
+    },
+  );
+
+  test("a Date as the bound is refused, because it sorts before all numbers", async () => {
+    const users = await reader(COERCED, MILLISECONDS);
+    await expect(read(users, { from: new Date(2e12) })).rejects.toMatchObject(TO_REWRITE);
+  });
+
+  test("seconds are refused", async () => {
+    const field = "it.preprocess((time) => new Date(typeof time === 'number' ? time * 1000 : time), it.date())";
+    const users = await reader(field, { a: 1e9, b: 2e9 });
+    await expect(read(users, { to: 1.5e12 })).rejects.toMatchObject(TO_REWRITE);
+  });
+
+  test("a group that is half rewritten is refused", async () => {
+    const users = await reader(COERCED, { ...MILLISECONDS, c: new Date(3e12) });
+    await expect(read(users, { from: 1.5e12 })).rejects.toMatchObject(TO_REWRITE);
+  });
+});

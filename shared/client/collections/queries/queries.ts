@@ -69,6 +69,8 @@ export interface Page extends RecordPage<Listed> {
   readonly index: StoredIndex;
   /** Of this page and all later ones. */
   readonly range: Range;
+  /** Its bounds were converted for a group that has only numbers. */
+  readonly holdsNumbers: boolean;
 }
 
 export class Queries {
@@ -195,7 +197,8 @@ export class Queries {
     const { limit = LIST_LIMIT_DEFAULT, offset = 0, reverse } = options;
     const selection = await this.#select(view, query, false, options.after ?? undefined);
     const { index } = selection;
-    let range = await this.#range(view, query, selection, options);
+    const { range: whole, holdsNumbers } = await this.#range(view, query, selection, options);
+    let range = whole;
     const reader = range.prefixes.size === 1 && offset === 0 ? prefetching(this.#store, view, query.scope) : view;
     const merge = new Merge(this.#store, this.#store.entriesIn(reader, index), range, options);
     const skipped = offset > 0 ? (await merge.skip(offset)).last : undefined;
@@ -218,7 +221,7 @@ export class Queries {
     const sorted = [...found.values()].sort((one, other) => compareKeys(one.sortKey, other.sortKey));
     const items = (reverse ? sorted.reverse() : sorted).slice(0, limit);
     const last = found.size > limit ? items.at(-1) : undefined;
-    return { items, next: last && cursorAt(index, last.sortKey), index, range };
+    return { items, next: last && cursorAt(index, last.sortKey), index, range, holdsNumbers };
   }
 
   /** Reads records, and returns those whose place is now in the range. */
@@ -238,7 +241,7 @@ export class Queries {
 
   async count(view: QueryView, query: Query, options: RangeOptions): Promise<number> {
     const selection = await this.#select(view, query, false);
-    const range = await this.#range(view, query, selection, options);
+    const { range } = await this.#range(view, query, selection, options);
     const { count, emptyPrefixes } = await this.#countEntries(view, selection.index, range, options);
     const revised = await this.#revised(view, query, selection, emptyPrefixes, options);
     return revised ? await this.count(view, revised, options) : count;
@@ -286,11 +289,17 @@ export class Queries {
     throw new KvError("TOO_LARGE", `the values for the index ${name} need too long a key: shorten them`);
   }
 
-  async #range(view: QueryView, { scope }: Query, { index, groups }: Selection, options: Options): Promise<Range> {
+  async #range(
+    view: QueryView,
+    { scope }: Query,
+    { index, groups }: Selection,
+    options: Options,
+  ): Promise<Pick<Page, "range" | "holdsNumbers">> {
     const prefixes = new Set(groups.map(({ prefix }) => prefix));
     const asGiven = rangeOf(index, prefixes, options); // refuses an invalid bound before any read
-    const converted = await convertBounds(this.#store, { view, scope, index, prefixes }, options);
-    return converted === options ? asGiven : rangeOf(index, prefixes, converted);
+    const group = { view, scope, index, prefixes };
+    const { options: converted, holdsNumbers = false } = await convertBounds(this.#store, group, options);
+    return { range: converted === options ? asGiven : rangeOf(index, prefixes, converted), holdsNumbers };
   }
 
   async #isCurrent(view: QueryView, { version }: Selection): Promise<boolean> {

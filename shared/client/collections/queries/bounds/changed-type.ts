@@ -2,7 +2,7 @@
 // keeps the place of the stored value until `rewrite`, so the record may be outside the bounds:
 // all text sorts before all numbers, and `to: 10` would list a "500" that is read as 500.
 import { types } from "node:util";
-import { type Fields, fieldsIn } from "../../../../json.ts";
+import { asFields, type Fields, fieldsIn } from "../../../../json.ts";
 import { quotedKey } from "../../../../text.ts";
 import { encodeValue, type IndexedField, valueOf } from "../../model/format.ts";
 import type { RangeOptions } from "../../model/types.ts";
@@ -18,11 +18,13 @@ const TEXTS: ReadonlySet<SortedType> = new Set(["text", "a date"] as const);
  * @param record What the schema makes of `listed`.
  * @throws KvError INVALID_VALUE
  */
-export function checkSortedType({ index, range }: Page, bounds: RangeOptions, listed: Listed, record: Fields): void {
+export function checkSortedType(page: Page, bounds: RangeOptions, listed: Listed, record: Fields): void {
+  const { index, range, holdsNumbers } = page;
   const [sorted] = index.sort;
   if (!sorted || SIDES.every((side) => bounds[side] === undefined)) return;
   const stored = sortedTypeOf(listed.sortKey);
   if (sortedTypeOf(encodedIn(record, sorted)) === stored) return;
+  if (holdsNumbers && isStoredAsMilliseconds(listed, record, sorted)) return;
   // Only its JSON shows what a record with a class or a `toJSON` would store.
   const value = encodedIn(fieldsIn(recordJson(listed.at.key, record)), sorted);
   const read = sortedTypeOf(value);
@@ -31,6 +33,12 @@ export function checkSortedType({ index, range }: Page, bounds: RangeOptions, li
   if (TEXTS.has(stored) && TEXTS.has(read) && isWithin(range, value + listed.sortKey.replace(/^[^#]*#/, ""))) return;
   const change = `stores ${quotedKey(sorted.field)} as ${stored}, and the schema reads it as ${read}`;
   throw invalid(listed.at, `${change}, so a range of the index ${index.name} would be wrong: call rewrite()`);
+}
+
+/** Then the dates have the order of the stored numbers, and the bounds have their unit. */
+function isStoredAsMilliseconds({ json }: Listed, record: Fields, sorted: IndexedField): boolean {
+  const date = valueOf(record, sorted);
+  return types.isDate(date) && date.getTime() === valueOf(asFields(json), sorted);
 }
 
 function encodedIn(fields: Fields, sorted: IndexedField): string {

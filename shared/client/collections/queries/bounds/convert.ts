@@ -28,22 +28,28 @@ const WITH_ZONE = /\d\d:\d\d(:[\d.]+)? ?(Z|GMT|UTC|(GMT)?[+-]\d\d(:?\d\d)?( \(.+
 const AFTER_ALL_DATES = ":";
 const LAST_SORTED_MS = Date.UTC(10_000, 0) - 1;
 
+export interface Converted<Options> {
+  readonly options: Options;
+  /** The group was read, and all its values are numbers or null. */
+  readonly holdsNumbers?: boolean;
+}
+
 /** @throws KvError BAD_REQUEST */
 export async function convertBounds<Options extends RangeOptions>(
   store: Store,
   group: Group,
   options: Options,
-): Promise<Options> {
+): Promise<Converted<Options>> {
   const { name, sort } = group.index;
   const sides = SIDES.filter((side) => isLimiting(side, options[side]));
-  if (sides.length === 0) return options;
+  if (sides.length === 0) return { options };
   const values = sides.map((side) => scalarOf(side, options[side]));
   const told = kindOfField(store.declaration.schema, sort[0], values);
   const isSettled = told && sides.every((side) => settles(told, side, options[side]));
   const kind = isSettled ? told : await kindOfGroup(store, group, options, told?.casing);
-  if (kind === "mixed") return options;
+  if (kind === "mixed") return { options };
   // A record that arrives now must not meet a bound that is unchecked.
-  if (kind === "empty") return { ...options, from: false, to: false };
+  if (kind === "empty") return { options: { ...options, from: false, to: false } };
   const bounds: Record<string, unknown> = {};
   for (const side of sides) {
     bounds[side] = boundFor(kind, side, options[side]);
@@ -59,7 +65,7 @@ export async function convertBounds<Options extends RangeOptions>(
   const changesCase = kind.casing === "lower" || kind.casing === "upper";
   if (changesCase && "from" in bounds && typeof options.from === "string" && options.to === afterPrefix(options.from))
     bounds["to"] = afterPrefix(bounds["from"] as string);
-  return { ...options, ...bounds };
+  return { options: { ...options, ...bounds }, holdsNumbers: !isSettled && kind.type === "numbers" };
 }
 
 /** Whether the field's kind suffices for a bound. Only the group shows whether text holds dates. */
