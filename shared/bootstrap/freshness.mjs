@@ -32,8 +32,8 @@ export const WITH_TESTS = {
   dev: true,
 };
 
-/** These files are not copied to dist/. */
-const NOT_ASSETS = /\.(?:d\.)?[cm]?ts$|\.mjs$|\.md$/;
+/** These files are not copied to dist/. Declarations for CommonJS, in a .d.cts, are. */
+const NOT_ASSETS = /\.m?ts$|\.mjs$|\.md$/;
 
 /**
  * Whether a file is copied to dist/ without compiling it, such as a web page.

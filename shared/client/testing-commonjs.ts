@@ -8,7 +8,7 @@ export { advanceClockOf as advanceClock } from "./requests/test-clock.ts";
 
 const CLUSTER = "../../../bundle/coordinator/testing/test-cluster.js";
 
-/** The types of this entry are those of coordinator/testing/cluster.ts. */
+/** The types of this entry are in coordinator/testing/commonjs.d.cts. */
 interface Testing {
   readonly TestCluster: unknown;
   readonly startClusterFor: (connectClient: typeof connect, options?: object) => Promise<unknown>;

@@ -369,17 +369,18 @@ test("no package that installers get for it needs a newer Node.js", () => {
   expect(overrides).toBeUndefined(); // npm ignores those of a package that is installed into an application
 });
 
-test("its types are strict and complete for TypeScript, as ES modules and CommonJS, with nodenext and bundler resolution", () => {
+test("its types are strict and complete for TypeScript, as ES modules and CommonJS, with node16, nodenext and bundler resolution", () => {
   const source = `import { connect, type ConnectOptions, type Entry, key, type KvClient, KvError, type StandardSchema, type Written } from "holdfast";
 import { open } from "holdfast/embedded";
 import { KeyvStore } from "holdfast/keyv";
 import { RateLimitStore } from "holdfast/rate-limit";
 import { SessionStore } from "holdfast/session";
-import { advanceClock, startCluster, type TestCluster } from "holdfast/testing";
+import { advanceClock, type ClusterOptions, startCluster, TestCluster } from "holdfast/testing";
 import { storageDriver } from "holdfast/unstorage";
 ${ADAPTERS}
 export async function use(options: ConnectOptions): Promise<string | undefined> {
-  const cluster: TestCluster = await startCluster({ nodes: 3 });
+  const cluster: TestCluster = await startCluster({ nodes: 3 } satisfies ClusterOptions);
+  if (!(cluster instanceof TestCluster)) return undefined;
   const kv: KvClient = await connect(["127.0.0.1:7401"], { ...options, token: "0123456789abcdef" });
   const written: Written = await kv.put("a", new Uint8Array(1), { consistency: "quorum" });
   const entry: Entry | null = await kv.get("a");
@@ -398,7 +399,7 @@ export async function use(options: ConnectOptions): Promise<string | undefined> 
 `;
   const files = ["application.mts", "application.cts"];
   for (const file of files) writeFileSync(path.join(project, file), source);
-  expect(compile(files, ["--module", "nodenext"])).toBe("");
+  for (const module of ["node16", "nodenext"]) expect(compile(files, ["--module", module]), module).toBe("");
   expect(compile(files, ["--module", "preserve", "--moduleResolution", "bundler"])).toBe("");
 });
 
