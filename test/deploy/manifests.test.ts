@@ -1,7 +1,7 @@
 // Checks the files in deploy/ without Docker, systemd or Kubernetes. Each file must match the
 // schema of the tool that reads it, and may use only flags that our programs have.
 import { execFileSync, spawnSync } from "node:child_process";
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
@@ -13,7 +13,7 @@ import { PodDisruptionBudget } from "kubernetes-models/policy/v1/PodDisruptionBu
 import { Service } from "kubernetes-models/v1/Service";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { parse, parseAllDocuments } from "yaml";
-import { codeBlocks } from "../docs/markdown.ts";
+import { codeBlocks, sectionOf } from "../docs/markdown.ts";
 import { buildProgram, killProcess, startNode, programEnv } from "../support/processes/node-process.ts";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
@@ -195,7 +195,7 @@ describe("deploy/kubernetes", () => {
     expect(address).toBe(`${sets[0]?.spec?.serviceName}.holdfast.svc:7401`);
     const [, monitored] = /serverName: (\S+)/.exec(read("deploy/kubernetes/monitoring.yaml")) ?? [];
     const pods = sets.map(({ spec }) => `*.${spec?.serviceName}.holdfast.svc`);
-    const names = read("deploy/README.md").match(/(?<=DNS:)[^,']+/g);
+    const names = sectionOf(read("deploy/README.md"), "kubernetes").match(/(?<=DNS:)[^,']+/g);
     expect(new Set(names)).toEqual(new Set([...pods, monitored, address.split(":")[0]]));
   });
 
@@ -246,14 +246,25 @@ function compile(source: string): string[] {
 }
 
 describe("deploy/systemd", () => {
-  const UNITS = [
-    "holdfast-node@.service",
-    "holdfast-coordinator.service",
-    "holdfast-redis.service",
-    "holdfast-follow.service",
-  ] as const;
+  const UNITS = readdirSync(path.join(ROOT, "deploy/systemd"));
+  const SERVICES = UNITS.filter((unit) => unit.endsWith(".service"));
 
-  test.each(UNITS)("%s starts its program with existing flags", (unit) => {
+  test("the manual installs the package of this version, and no other", () => {
+    const { version } = JSON.parse(read("package.json")) as { readonly version: string };
+    const named = read("deploy/README.md").match(/holdfast-\S*\.tgz/g);
+    expect(new Set(named)).toEqual(new Set([`holdfast-${version}.tgz`]));
+  });
+
+  test.each(SERVICES)("%s is as hardened as a storage node", (unit) => {
+    const hardening = (name: string): string[] =>
+      read(`deploy/systemd/${name}`)
+        .replace(" AF_NETLINK\n", "\n")
+        .match(/^(?:User|Group|UMask|NoNew|Private|Protect|Restrict|Lock|Capability|SystemCall).*/gm) ?? [];
+    expect(hardening(unit)).toContain("ProtectSystem=strict");
+    expect(hardening(unit)).toEqual(hardening("holdfast-node@.service"));
+  });
+
+  test.each(SERVICES)("%s starts its program with existing flags", (unit) => {
     const [, command = "", rest = ""] =
       /^ExecStart=\/usr\/bin\/(\S+) (.*)$/m.exec(read(`deploy/systemd/${unit}`)) ?? [];
     const program = { "holdfast-node": "node_server", holdfast: "runtime" }[command] ?? "";
@@ -265,8 +276,10 @@ describe("deploy/systemd", () => {
   const analyze = spawnSync("systemd-analyze", ["--version"]).status === 0;
   test.skipIf(!analyze).each(UNITS)("%s passes systemd-analyze (skipped if that is not installed)", (unit) => {
     // systemd-analyze wants the program to exist, but Holdfast may not be installed here.
-    const text = read(`deploy/systemd/${unit}`).replace(/^ExecStart=\S+/m, `ExecStart=${process.execPath}`);
-    writeFileSync(path.join(folder, unit), text);
+    for (const name of UNITS) {
+      const text = read(`deploy/systemd/${name}`).replace(/^ExecStart=\S+/m, `ExecStart=${process.execPath}`);
+      writeFileSync(path.join(folder, name), text);
+    }
     const { status, stderr } = spawnSync("systemd-analyze", ["verify", path.join(folder, unit)], {
       encoding: "utf8",
     });

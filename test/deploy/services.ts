@@ -11,6 +11,14 @@ export const TOOLS = ["systemd", "Compose", "Kubernetes"] as const;
 export type Tool = (typeof TOOLS)[number];
 export type Kind = "node" | "serve" | "redis" | "follow";
 
+/** The units that keep running. */
+export const DAEMON_UNITS = [
+  "holdfast-node@.service",
+  "holdfast-coordinator.service",
+  "holdfast-redis.service",
+  "holdfast-follow.service",
+] as const;
+
 export interface Service {
   readonly name: string;
   readonly kind: Kind;
@@ -54,7 +62,7 @@ export function servicesOf(tool: Tool, release?: string): Service[] {
 }
 
 function units(release?: string): Omit<Service, "kind">[] {
-  return fs.readdirSync(path.join(ROOT, "deploy/systemd")).map((name) => {
+  return DAEMON_UNITS.map((name) => {
     const text = deployFile(`systemd/${name}`, release).replaceAll("%i", "5001");
     const [, program, rest] = /^ExecStart=\/usr\/bin\/(\S+) (.*)/m.exec(text) ?? [];
     const command = `${program === "holdfast" ? "runtime" : "node_server"} ${rest}`;

@@ -27,13 +27,16 @@ const RECIPES = [
   },
 ];
 
-/** Stands in for the group holdfast. Only root may name a foreign one. */
-const GROUP = process.getuid?.() === 0 ? 54_321 : process.getgid?.();
+const IS_ROOT = process.getuid?.() === 0;
+/** Stands in for the group holdfast, and for its user. Only root may name a foreign one. */
+const GROUP = IS_ROOT ? 54_321 : process.getgid?.();
+const AS_SERVICE = IS_ROOT ? `setpriv --reuid ${GROUP} --regid ${GROUP} --clear-groups` : "";
 const SECRETS = ["token", "ca.pem", "cert.pem", "key.pem"];
 
 /** Writes the command `update`. Like a reader's shell, it has no `set -e`. */
 function install(terminal: Terminal, recipe: string, restart: string): void {
   const secrets = path.join(terminal.folder, "etc");
+  fs.chmodSync(terminal.folder, 0o755);
   fs.mkdirSync(secrets, { mode: 0o700 });
   for (const name of [...SECRETS, "ca.key"]) fs.writeFileSync(path.join(secrets, name), "", { mode: 0o600 });
   terminal.writeCommand(
@@ -42,6 +45,7 @@ function install(terminal: Terminal, recipe: string, restart: string): void {
   );
   terminal.writeCommand("bin/restart", `echo "restart $1"; ${restart}`);
   for (const name of ["npm", "cp"]) terminal.writeCommand(`bin/${name}`, "");
+  terminal.writeCommand("bin/runuser", `[ "$1 $2 $3" = "-u holdfast --" ] && shift 3 && ${AS_SERVICE} "$@"`);
   terminal.writeCommand("bin/systemctl", '[ "$1" = daemon-reload ] || restart "$2"');
   terminal.writeCommand(
     "bin/docker",
@@ -103,6 +107,18 @@ test("the update for systemd lets the group read the secrets before it installs 
   expect(await terminal.shell("rm etc/key.pem; ! update")).toBe("");
 });
 
+test.skipIf(!IS_ROOT).each(["read-token", ...SECRETS])(
+  "the update for systemd installs nothing if %s links into a closed folder (skipped without root)",
+  async (name) => {
+    await using terminal = await Terminal.open();
+    install(terminal, blockWith("try-restart"), "");
+    terminal.writeCommand("bin/npm", "echo installed; exit 1");
+    await terminal.shell(`mkdir -m 700 closed; echo secret > closed/file; ln -sf ../closed/file etc/${name}`);
+    expect(await terminal.shell("! update 2>&1")).toMatch(new RegExp(`^The user .* cannot read \\S+/${name}\\. .*\n$`));
+    expect(await terminal.shell("chmod 755 closed; ! update 2>&1")).toBe("installed\n");
+  },
+);
+
 test("with the variables for systemd, a command waits for a cluster with a token and TLS", async () => {
   await using terminal = await Terminal.open();
   using authority = new Authority();
@@ -110,6 +126,8 @@ test("with the variables for systemd, a command waits for a cluster with a token
   await terminal.shell(`cp ${ca} ca.pem; cp ${cert} cert.pem; cp ${key} key.pem; echo token-of-this-cluster > token`);
   await terminal.shell("holdfast up --detach --token-file token --tls-ca ca.pem --tls-cert cert.pem --tls-key key.pem");
   const defined = blockWith("export HOLDFAST_SECRETS")
+    .replace(/^(?!.*profile\.d).*/gm, "")
+    .replaceAll("/etc/profile.d", terminal.folder)
     .replaceAll("/etc/holdfast", terminal.folder)
     .replaceAll(/db\d\.example/g, "127.0.0.1");
   expect(await terminal.shell(`${terminal.withOwnPorts(defined)}holdfast status --wait`)).toContain("may stop now");

@@ -1,11 +1,11 @@
 // Takes the commands and examples from deploy/README.md, so that the test does what it says.
 import fs from "node:fs";
 import path from "node:path";
-import { codeBlocks } from "../../docs/markdown.ts";
+import { examplesOf } from "../../docs/terminal.ts";
 import { FOLDER, ROOT, sh } from "./shell.ts";
 
-const PAGE = "deploy/README.md";
-const BLOCKS = codeBlocks({ path: PAGE, text: fs.readFileSync(path.join(ROOT, PAGE), "utf8") });
+const PAGE = "deploy/README.md#kubernetes";
+const BLOCKS = examplesOf(PAGE);
 
 /** The first code block that contains this text. */
 export function blockWith(text: string): string {
