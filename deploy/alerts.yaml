@@ -63,7 +63,7 @@ groups:
         # One node with one copy, such as an embedded store, is not meant to survive a failure.
         expr: kv_standbys == 0 unless (kv_nodes == 1 and kv_copies_wanted == 1)
         for: 10m
-        labels: { severity: info }
+        labels: { severity: warning }
         annotations:
           summary: There is no standby. If the leader fails, the cluster stops.
           action: Start another coordinator with --join.
@@ -156,16 +156,16 @@ groups:
           summary: The Redis collection {{ $labels.key | printf "%q" }} has reached {{ $value | humanizePercentage }} of its size limit.
           action: Remove members, or keep this data in Redis. A full collection refuses writes, and Celery or Sidekiq then lose jobs.
       - alert: HoldfastFollowerBehind
-        # Also if the follower has not connected to a new leader: its series of the last day is gone.
+        # Also if the follower has not connected to a new leader: its series of the last 30 days is gone.
         expr: >-
           max by (cluster, namespace, follower) (kv_follower_behind_seconds) > 600
-          or max by (cluster, namespace, follower) (last_over_time(kv_follower_behind_seconds[1d]))
+          or max by (cluster, namespace, follower) (last_over_time(kv_follower_behind_seconds[30d]))
           unless max by (cluster, namespace, follower) (kv_follower_behind_seconds)
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: The copy {{ $labels.follower }} has not stored the latest changes.
-          action: Read the log of `runtime follow` there, and start it again.
+          action: Read the log of `runtime follow` there, and start it again. If it is retired, run stepdown in a shell, and silence this alert for 30 days.
       - alert: HoldfastCertificateExpires
         # A process and the leader both report the same holder.
         expr: min by (cluster, namespace, holder, part) (kv_certificate_expiry_timestamp_seconds) - time() < 14 * 86400

@@ -9,6 +9,7 @@ import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { parse } from "yaml";
 import { PURGE_OVERDUE_WARNING_MS } from "../../coordinator/core/requests/status.ts";
+import { blockWith, deployFile } from "./services.ts";
 
 const DEPLOY = fileURLToPath(new URL("../../deploy/", import.meta.url));
 const isInstalled = spawnSync("promtool", ["--version"]).status === 0;
@@ -146,6 +147,10 @@ test("every alert has a cause here", () => {
   expect(groups.flatMap(({ rules }) => rules.map(({ alert }) => alert)).sort()).toEqual(Object.keys(CAUSES).sort());
 });
 
+test("every alert is at least a warning, because receivers commonly drop the others", () => {
+  expect(new Set(deployFile("alerts.yaml").match(/(?<=severity: )\w+/g))).toEqual(new Set(["warning", "critical"]));
+});
+
 describe.skipIf(!isInstalled)("promtool (skipped without Debian's package `prometheus`)", () => {
   /** The alerts that fire after 28 minutes. A burst has begun after 25. */
   function complaints(cases: readonly { readonly series: Series; readonly firing: readonly string[] }[]): string {
@@ -164,11 +169,24 @@ describe.skipIf(!isInstalled)("promtool (skipped without Debian's package `prome
         },
       ],
     }));
+    return failuresOf(deployFile("alerts.yaml"), "15s", tests);
+  }
+
+  /** @param series With one value an hour. @param firesAt By hour */
+  function complaintsOverDays(rules: string, alert: string, series: Series, firesAt: Record<number, boolean>): string {
+    const checks = Object.entries(firesAt).map(([hour, fires]) => ({
+      expr: `count(ALERTS{alertname="${alert}",alertstate="firing"})`,
+      eval_time: `${hour}h`,
+      exp_samples: fires ? [{ labels: "{}", value: 1 }] : [],
+    }));
+    const input = Object.entries(series).map(([name, values]) => ({ series: name, values }));
+    return failuresOf(rules, "1h", [{ interval: "1h", input_series: input, promql_expr_test: checks }]);
+  }
+
+  function failuresOf(rules: string, interval: string, tests: readonly object[]): string {
     const file = path.join(folder, "tests.yaml");
-    writeFileSync(
-      file,
-      JSON.stringify({ rule_files: [path.join(DEPLOY, "alerts.yaml")], evaluation_interval: "15s", tests }),
-    );
+    writeFileSync(path.join(folder, "rules.yaml"), rules);
+    writeFileSync(file, JSON.stringify({ rule_files: ["rules.yaml"], evaluation_interval: interval, tests }));
     const { status, said } = promtool("test", "rules", file);
     return status === 0 ? "" : said;
   }
@@ -196,6 +214,26 @@ describe.skipIf(!isInstalled)("promtool (skipped without Debian's package `prome
       { [overdue("c1")]: "0+15x110 0x90" },
     ];
     expect(complaints(cases.map((series) => ({ series, firing: [] })))).toBe("");
+  });
+
+  test("the alert about a follower that no leader lists lasts for 30 days, or until it is back", () => {
+    const check = (series: Series, firesAt: Record<number, boolean>): string =>
+      complaintsOverDays(deployFile("alerts.yaml"), "HoldfastFollowerBehind", series, firesAt);
+    const gone = { 'kv_follower_behind_seconds{follower="backups",instance="c1"}': "0 0 stale" };
+    const back = { ...gone, 'kv_follower_behind_seconds{follower="backups",instance="c2"}': "_x48 0x9" };
+    expect(check(gone, { 1: false, 3: true, 27: true, [30 * 24]: true, [30 * 24 + 2]: false })).toBe("");
+    expect(check(back, { 47: true, 49: false })).toBe("");
+  });
+
+  test("the manual's alert fires if the nightly backup fails, has never run, or has lost its machine", () => {
+    const [metric] = /\w+_timestamp_seconds/.exec(deployFile("systemd/holdfast-backup.service")) ?? [];
+    const check = (values: string, firesAt: Record<number, boolean>): string => {
+      const series = { [`${metric}{instance="db3.example:9100"}`]: values };
+      return complaintsOverDays(blockWith("HoldfastBackupOld"), "HoldfastBackupOld", series, firesAt);
+    };
+    expect(check(`0x24 ${DAY_S}x40`, { 24: false, 30: false, 49: false, 51: true })).toBe("");
+    expect(check("_x9", { 1: true })).toBe("");
+    expect(check("0x3 stale", { 3: false, 5: true })).toBe("");
   });
 
   test("a node that has a pod, or no data, is only down", () => {
