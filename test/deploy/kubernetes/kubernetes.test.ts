@@ -18,7 +18,7 @@ for (const scenario of ["zones", "operations"])
     if (!CAN_RUN || !hasReleases()) skip("it needs root, HOLDFAST_KUBERNETES and the git history");
     const isolated = ["--net", "--mount", "--pid", "--mount-proc", "--kill-child"];
     const vitest = [process.execPath, path.join(ROOT, "node_modules/vitest/vitest.mjs"), "run"];
-    const selected = ["--config", path.join(import.meta.dirname, "vitest.config.ts"), `${scenario}.scenario`];
+    const selected = ["--config", path.join(import.meta.dirname, "../scenarios.config.ts"), `kubernetes/${scenario}.`];
     const child = spawn("unshare", [...isolated, ...vitest, ...selected], {
       env: { ...process.env, TMPDIR: folder },
       stdio: ["ignore", "inherit", "inherit"],
