@@ -1,5 +1,6 @@
 // Messages about the role of a coordinator: who leads, what it waits for, and which command helps.
 
+import { unreachedText } from "../../shared/model/unreachable.ts";
 import type { RoleChange } from "../core/leader.ts";
 import { nodeCommand } from "../shell/text.ts";
 
@@ -28,8 +29,10 @@ function standbyLines({ leader, epoch }: RoleChange): string[] {
   ];
 }
 
-function waitingLines({ missing, asked, because }: RoleChange, startCommand: StartCommand): string[] {
+function waitingLines({ missing, asked, unreached, because }: RoleChange, startCommand: StartCommand): string[] {
   if (because !== undefined) return [`Waiting: ${because}.`];
+  if (unreached.some(({ reason }) => reason !== "refused"))
+    return ["Waiting for a majority of the voters:", ...unreached.map((one) => `  ${unreachedText([one])}`)];
   if (missing.length === 0) {
     const rows = asked.map((address) => `  ${address}: ${nodeCommand(address)}`);
     return ["Waiting: no node of the cluster answers. Start them again with their old data:", ...rows];

@@ -5,6 +5,7 @@
 
 import { majority } from "../../shared/model/cluster-state.ts";
 import { isEmbeddedAddress, shownAddresses } from "../../shared/model/embedded-address.ts";
+import { mayBeStopped } from "../../shared/model/unreachable.ts";
 import { slowLimits, slownessText } from "../../shared/metrics/node-stalls.ts";
 import type {
   CallerFields,
@@ -38,7 +39,7 @@ type RestartCommand = (node: string) => string | undefined;
 export function statusLines(answer: StatusAnswer, style: Style, restartOf?: RestartCommand): readonly string[] {
   if (answer.role === "new") return [NO_NODES];
   const open = answer.operations.filter(({ endedAgoMs }) => endedAgoMs === undefined);
-  const dead = answer.nodes.filter(({ state }) => state === "down");
+  const dead = answer.nodes.filter(({ state, unreachable }) => state === "down" && mayBeStopped(unreachable));
   const restart = dead.map(({ id }) => restartOf?.(id)).find((command) => command !== undefined);
   return [
     ...headLines(answer, style),
@@ -111,7 +112,7 @@ function leadershipLines(answer: StatusAnswer, style: Style): readonly string[] 
     `Leader    ${leader}, epoch ${answer.epoch}`,
     `Standbys  ${answer.standbys.length === 0 ? "none" : answer.standbys.join(", ")}`,
     `Voters    ${voterText(answer, style)}`,
-    ...(lacksMajority(answer)
+    ...(lacksMajority(answer) && answer.nodes.every(({ unreachable }) => mayBeStopped(unreachable))
       ? [`          ${style.red("if they are lost for good, see ./runtime recover --help")}`]
       : []),
   ];
@@ -139,6 +140,7 @@ function diskLines(nodes: readonly NodeStatus[]): readonly string[] {
       (node) => `Table     ${tableText(node)}`,
       "largest",
     ),
+    ...(nodes.some(exceedsTable) ? [`          ${IN_LOG}`] : []),
     ...worst(
       ({ tombstones }) => tombstones,
       ({ tombstones = 0 }) => `Deleted   ${countOf(tombstones, "tombstone")}`,
@@ -147,11 +149,11 @@ function diskLines(nodes: readonly NodeStatus[]): readonly string[] {
   ];
 }
 
-/** That of a damaged node has several sentences. */
-function problemLines({ id, problem, damage }: NodeStatus): readonly string[] {
+/** That of a damaged or unreachable node has several sentences. */
+function problemLines({ id, problem, damage, unreachable }: NodeStatus): readonly string[] {
   if (problem === undefined) return [];
   const text = escaped(`${id}: ${problem}`);
-  return damage === undefined ? [text] : breakLines(text, FACT_COLUMNS).split("\n");
+  return (damage ?? unreachable) === undefined ? [text] : breakLines(text, FACT_COLUMNS).split("\n");
 }
 
 const REPAIRED_SHOWN_MS = 7 * 86_400_000;
@@ -176,6 +178,13 @@ function scrubLines(nodes: readonly NodeStatus[], style: Style): readonly string
 
 function scrubText({ scrubbedAgoMs }: NodeStatus): string {
   return scrubbedAgoMs === undefined ? "none has finished yet" : `finished ${durationText(scrubbedAgoMs)} ago`;
+}
+
+const IN_LOG = "recent writes are only in the log";
+
+/** Whether its table looks too small for its keys. */
+function exceedsTable({ bytes, tableUsedBytes = Infinity }: NodeStatus): boolean {
+  return (bytes ?? 0) > tableUsedBytes;
 }
 
 function tableText({ tableBytes = 0, tableUsedBytes = 0 }: NodeStatus): string {
@@ -317,10 +326,10 @@ export function nodeDetailLines(node: NodeStatus, style: Style, { showsVersion =
     ...(node.tableBytes === undefined
       ? []
       : ([
-          ["Table", tableText(node)],
+          ["Table", tableText(node) + (exceedsTable(node) ? `; ${IN_LOG}` : "")],
           ["Scrub", scrubText(node)],
         ] as const)),
-    ["Heartbeat", node.lastHeardMs === null ? "never" : `${durationText(node.lastHeardMs)} ago`],
+    ["Heartbeat", node.lastHeardMs === null ? "none under this leader" : `${durationText(node.lastHeardMs)} ago`],
     ["Event loop", `paused for up to ${orUnknown(node.eventLoopDelayMs)} in the last 10 s`],
     ["Disk", node.diskFull ? style.red("full, so it refuses writes: delete data, or free some space") : "has space"],
     ...(node.diskFreeBytes === undefined ? [] : [["Disk free", sizeText(node.diskFreeBytes)] as const]),

@@ -12,7 +12,8 @@ import { type ConnectionOptions, NdjsonConnection } from "./connection.ts";
 import type { InsideNetwork } from "./inside.ts";
 import { ndjsonParser } from "./ndjson-parser.ts";
 import { type Address, parseAddress } from "../model/address.ts";
-import { dial, type Dialled, type Transport } from "./sockets.ts";
+import { TOKEN_REFUSED, type Unreachable } from "../model/unreachable.ts";
+import { dial, type Dialled, type Transport, watchFailure } from "./sockets.ts";
 
 export interface DialerOptions {
   readonly connection: ConnectionOptions;
@@ -29,6 +30,8 @@ export interface DialerHandlers {
   lines(messages: Record<string, unknown>[]): void;
   /** Called once for every `connected`. The dialer then reconnects. */
   disconnected(): void;
+  /** An attempt has ended without an answer, or its token was refused. */
+  failed?(why: Unreachable): void;
 }
 
 /** The kernel accepts connections, so even a busy process needs no longer than this. */
@@ -79,6 +82,7 @@ export class Dialer {
     const limit = (ms: number): NodeJS.Timeout => setTimeout(() => connection.destroy(), ms);
     let timer = limit(CONNECT_MS_MAX);
     let stopRenewing: (() => void) | undefined;
+    let failure: (() => Unreachable) | undefined = watchFailure(socket);
     const connected = (): void => {
       clearTimeout(timer);
       this.#isConnected = true;
@@ -86,6 +90,7 @@ export class Dialer {
     };
     connection.start({
       lines: (messages) => {
+        if (failure) failure = messages[0]?.["code"] === "UNAUTHORIZED" ? () => TOKEN_REFUSED : undefined;
         if (!this.#isConnected) {
           const answer = messages.shift(); // to the token
           if (answer?.["status"] !== "ok") return connection.destroy();
@@ -100,6 +105,7 @@ export class Dialer {
         clearTimeout(timer);
         stopRenewing?.();
         if (!this.#isStopped) this.#lost();
+        if (!this.#isStopped && failure) this.#handlers.failed?.(failure());
       },
     });
     socket.once("connect", () => {

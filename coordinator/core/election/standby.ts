@@ -16,6 +16,7 @@ import { type ClusterState, decodeState } from "../../../shared/model/cluster-st
 import { type Coroutine, sleep, wait } from "../coroutine.ts";
 import type { FollowAnswer } from "../../../shared/protocol/client-messages.ts";
 import { type Ballot, type ClusterId, compare, type OwnerId, ZERO } from "../../../shared/model/record.ts";
+import { unreachedText } from "../../../shared/model/unreachable.ts";
 import { PROTOCOL_VERSIONS, refusalIfTooOld } from "../../../shared/protocol/version.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import type { Answer } from "../replicas/link.ts";
@@ -77,6 +78,7 @@ export interface StandbyHost {
   readonly stopped: () => boolean;
   readonly following: (leader: OtherLeader) => void;
   readonly waiting: (missing: readonly { readonly id: string; readonly address: string }[], because?: string) => void;
+  readonly notice: (text: string) => void;
   readonly noClusterYet: () => void;
   readonly newState: (state: ClusterState) => void;
 }
@@ -91,6 +93,8 @@ export class Standby {
   #journalsClosedAt: Ballot | undefined;
   /** The address of the leader that it followed last. */
   #lastLeader: string | undefined;
+  /** Set while that leader has not answered: what was last logged about it. */
+  #unreached: { readonly logged?: string } | undefined;
   /** When it recently gave up on silent leaders. */
   #gaveUpAt: readonly number[] = [];
 
@@ -200,6 +204,7 @@ export class Standby {
     let lastSeenAt = timers.now;
     let downSince: number | undefined;
     let isGreeted = false;
+    this.#reportUnreached(found.address);
     this.#lastLeader = found.address;
     this.sawEpoch(found.epoch);
     this.#host.following(found);
@@ -229,6 +234,7 @@ export class Standby {
           return "vacant";
         }
         lastSeenAt = timers.now;
+        this.#unreached = undefined;
         if (isGreeted && this.#applyFollowAnswer(answer as typeof answer & FollowAnswer)) return "handed over";
         isGreeted = true;
       } else if (answer["code"] === NO_MAJORITY.code) return "suspect";
@@ -237,6 +243,15 @@ export class Standby {
     }
     this.#gaveUpAt = [...this.#gaveUpAt, timers.now].slice(-DOUBLINGS_MAX);
     return "suspect";
+  }
+
+  /** Logs once why a leader has not answered, if the voters name it again. */
+  #reportUnreached(address: string): void {
+    const before = address === this.#lastLeader ? this.#unreached : undefined;
+    const logged =
+      before && unreachedText([{ who: "the leader", address, ...this.#host.links.whyUnreachable(address) }]);
+    if (logged !== undefined && logged !== before?.logged) this.#host.notice(logged);
+    this.#unreached = logged === undefined ? {} : { logged };
   }
 
   /** V9: whether another process has answered the hello for the leader. */

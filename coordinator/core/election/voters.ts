@@ -106,8 +106,9 @@ export class Voters {
       this.#heartbeat(target, { ...heartbeat, ...(heard && { heard }) }, timeoutMs),
     );
     answer.whenDone(({ status, code, log }) => {
-      // The handshake does this for nodes.
-      if (code === "WRONG_NODE" && target.kind === "coordinator") this.redial(this.addressOf(target));
+      // The handshake does this for the addresses of nodes.
+      const address = this.addressOf(target);
+      if (code === "WRONG_NODE" && !state.members.some((member) => member.address === address)) this.redial(address);
       if (status !== "ok") return this.logs.lost(target.id);
       this.logs.record([log]);
       if (heard) this.logs.acknowledged(target.id, changes);

@@ -17,6 +17,7 @@ import type { Addressed, DataOp, OpResult, ReadOp, Refusal, Metadata } from "../
 import { type NodeId, weightOf } from "../../../shared/model/record.ts";
 import { GenerationalMap } from "../../../shared/generational-map.ts";
 import { SetQueue } from "../../../shared/set-queue.ts";
+import { ANOTHER_NODE, NO_ANSWER, TOKEN_REFUSED, type Unreachable } from "../../../shared/model/unreachable.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import type { Timeouts } from "../timeouts.ts";
 
@@ -73,6 +74,10 @@ export class Link {
   redialledAt = -Infinity;
   /** When we last closed them, because the wrong process answered. */
   leftStrangerAt = -Infinity;
+  /** Why the last attempt to connect has failed. Undefined since the next answer. */
+  failure: Unreachable | undefined;
+  /** Whether the last answer is known to come from the wrong process. */
+  isStranger = false;
   readonly #host: LinkHost;
   readonly #up: Record<Channel, boolean> = { data: false, bulk: false, control: false };
   #target: Addressed | undefined;
@@ -118,6 +123,11 @@ export class Link {
 
   isUp(channel: Channel): boolean {
     return this.#up[channel];
+  }
+
+  /** For a caller that has got no answer, or the wrong one. */
+  get whyUnreachable(): Unreachable {
+    return this.failure ?? (this.isStranger ? ANOTHER_NODE : NO_ANSWER);
   }
 
   /** The memory that the unanswered operations take, or will take with their answers. */
@@ -293,6 +303,9 @@ export class Link {
   received(message: Answer): void {
     this.lastSeenAt = this.#host.timers.now;
     this.#waitingSince = this.lastSeenAt;
+    // Without a token of our own, the refusal comes after the connection is up.
+    this.failure = message["code"] === "UNAUTHORIZED" ? TOKEN_REFUSED : undefined;
+    this.isStranger = false;
     const id = message["id"];
     const waiter = typeof id === "number" ? this.#waiters.get(id) : undefined;
     // Only calls time out, so an answer without a waiter came on the control connection.

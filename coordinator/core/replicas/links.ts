@@ -2,6 +2,7 @@
 // opens a socket. The server does that, by the effects that this class emits, and it reports what
 // happens on the connections.
 import type { HeartbeatTime } from "../../../shared/model/cluster-time.ts";
+import { NO_ANSWER, type Unreachable } from "../../../shared/model/unreachable.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import { type Timeouts, timeoutsOf } from "../timeouts.ts";
 import { type Answer, type Channel, CHANNELS, Link } from "./link.ts";
@@ -74,9 +75,15 @@ export class Links {
   /** V9: the wrong process has answered. The name may lead to the right one by now. */
   redialStranger(address: string): void {
     const link = this.#links.get(address);
-    if (!link || this.timers.now - link.leftStrangerAt < STRANGER_MS_MIN) return;
+    if (!link) return;
+    link.isStranger = true;
+    if (this.timers.now - link.leftStrangerAt < STRANGER_MS_MIN) return;
     link.leftStrangerAt = this.timers.now;
     this.#emit({ type: "redial", address });
+  }
+
+  whyUnreachable(address: string): Unreachable {
+    return this.#links.get(address)?.whyUnreachable ?? NO_ANSWER;
   }
 
   /** Size of the writes that the slowest node has not answered. */
@@ -152,6 +159,11 @@ export class Links {
     if (!link) return;
     link.disconnected(channel);
     this.onDown(link, channel);
+  }
+
+  failed(address: string, why: Unreachable): void {
+    const link = this.#links.get(address);
+    if (link) link.failure = why;
   }
 
   received(address: string, message: Answer): void {

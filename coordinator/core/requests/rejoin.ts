@@ -17,6 +17,7 @@ import { KvError } from "../../../shared/errors.ts";
 import type { RequestOf } from "../../../shared/protocol/operations.ts";
 import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
+import { ANOTHER_NODE, unreachedText } from "../../../shared/model/unreachable.ts";
 import { belongsToOtherCluster, handshake } from "../election/bootstrap.ts";
 import type { Voters } from "../election/voters.ts";
 import type { Leader } from "../leader.ts";
@@ -55,7 +56,7 @@ export function* rejoin(
   const isSender = (sender ?? found.incarnation) === found.incarnation;
   if (!isSender) {
     if (known?.address !== address) links.redialStranger(address); // V9
-    return new KvError("NODE_UNREACHABLE", `another node answers at ${address}; check --advertise`);
+    return new KvError("NODE_UNREACHABLE", unreachedText([{ who: `node ${node}`, address, ...ANOTHER_NODE }]));
   }
   if (found.cluster !== null && found.cluster !== cluster) return belongsToOtherCluster(links, address, found.cluster);
   // Before a member that has lost its disk is removed.

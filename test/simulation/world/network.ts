@@ -172,7 +172,7 @@ export class Network {
     const inbound = this.#stream(`link ${address}>${from.name}`);
     from.after(this.#delay(outbound), () => {
       const port = this.#ports.get(this.#misrouted.get(address) ?? address);
-      const blocked = this.#isBlocked(from.name, address) || this.#isBlocked(address, from.name);
+      const blocked = this.isCut(from.name, address);
       if (!port?.process.up || blocked) {
         const refused = new Connection(0, this, end(from, side, inbound), end(from, side, outbound));
         return from.after(blocked ? 1_000 : this.#delay(inbound), () => side.down(refused));
@@ -232,6 +232,11 @@ export class Network {
     const held = this.#held;
     this.#held = [];
     for (const { resume } of held) resume();
+  }
+
+  /** Whether a partition stops new connections. */
+  isCut(one: string, other: string): boolean {
+    return this.#isBlocked(one, other) || this.#isBlocked(other, one);
   }
 
   #isBlocked(from: string, to: string): boolean {

@@ -264,10 +264,16 @@ export class SimulatedCoordinator {
           channels.set(channel, undefined);
           this.#handle({ type: "linkDown", address, channel });
         }
+        if (connection.id === 0 && channel === "control") this.#failed(address);
         const random = this.#host.stream(`redial ${this.process.name}>${address}`);
         if (wanted()) this.process.after(random() * REDIAL_MS_MAX, () => this.#redial(address, channel, channels));
       },
     });
+  }
+
+  #failed(address: string): void {
+    const isCut = this.#host.network.isCut(this.process.name, address);
+    this.#handle({ type: "linkFailed", address, why: { reason: isCut ? "no answer" : "refused" } });
   }
 
   #redial(address: string, channel: Channel, channels: unknown): void {

@@ -183,10 +183,10 @@ function readvertise(world: World, address: string, advertise: string): void {
 }
 
 test.each([
-  ["an unused address", "127.0.0.1:7999"],
-  ["the address of a node", "127.0.0.1:5001"],
-  ["the address of another standby", THIRD],
-])("a standby that advertises %s is reported once, and stepdown avoids it", (_, advertise) => {
+  ["an unused address", "127.0.0.1:7999", ["refused"]],
+  ["the address of a node", "127.0.0.1:5001", ["another node"]],
+  ["the address of another standby", THIRD, ["refused", "another node"]],
+])("a standby that advertises %s is reported once per reason, and stepdown avoids it", (_, advertise, reasons) => {
   const lines: string[] = [];
   const world = cluster(17, 3, { trace: (line) => void lines.push(line) });
   readvertise(world, SECOND, advertise);
@@ -195,12 +195,12 @@ test.each([
     expect(world.ask({ op: "status" })).toMatchObject({ standbys: [] });
     expect(world.ask({ op: "stepdown" })).toMatchObject({
       code: "NO_STANDBY",
-      message: expect.stringContaining("Check its --advertise"),
+      message: expect.stringMatching(/cannot reach the standby at .* its --advertise/),
     });
   }
   world.startCoordinator(THIRD);
   world.runFor(5_000);
-  expect(lines.filter((line) => line.includes(`${FIRST}: a standby advertises`))).toHaveLength(1);
+  expect(lines.flatMap((line) => /cannot reach the standby at \S+ \((.*?)\)/.exec(line)?.[1] ?? [])).toEqual(reasons);
   expect(world.ask({ op: "status" })).toMatchObject({ standbys: [THIRD] });
   expect(world.ask({ op: "stepdown" })).toMatchObject({ status: "ok" });
   world.runUntil(() => roleOf(world, THIRD) === "leader", 1_000);

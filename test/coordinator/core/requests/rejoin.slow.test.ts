@@ -400,7 +400,8 @@ test("N1: a node that also answers at another node's address counts once, and st
   expect(world.ask({ op: "put", key: "key 1", value: "one copy" })).toMatchObject({ status: "error" });
   expect(world.ask({ op: "get", key: "key 1" })).toMatchObject({ status: "error" });
   world.crashNode(address(5002));
-  expect((world.ask({ op: "status" })["nodes"] as Message[])[1]).not.toHaveProperty("problem");
+  world.runFor(500);
+  expect((world.ask({ op: "status" })["nodes"] as Message[])[1]).toMatchObject({ unreachable: "refused" });
 });
 
 test("if empty nodes run in place of the voters, the coordinator says so and what to do", () => {
@@ -425,7 +426,7 @@ test("V6: a node that advertises the address of the member with its id has not j
   const { incarnation } = nodeAt(world, 5009).disk.control.identity;
   expect(world.ask({ op: "join", node: "B", incarnation, address: address(5002) })).toMatchObject({
     code: "NODE_UNREACHABLE",
-    message: expect.stringContaining("check --advertise"),
+    message: expect.stringMatching(/\(another node\).* --advertise/),
   });
 });
 

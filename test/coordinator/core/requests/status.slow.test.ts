@@ -50,7 +50,10 @@ test("an operation that has ended shows when, and why it failed, but no old warn
   world.ask({ op: "addnode", node: "E", address: address(5999) });
   world.runFor(60_000);
   const [failed, grown] = operations();
-  expect(failed).toMatchObject({ phase: "failed", notes: [expect.stringContaining("no storage node answers")] });
+  expect(failed).toMatchObject({
+    phase: "failed",
+    notes: [expect.stringContaining("(refused): nothing listens there")],
+  });
   expect(grown).toMatchObject({ command: "setreplica 5", phase: "done" });
   expect(grown).not.toHaveProperty("notes");
   expect(grown?.["endedAgoMs"]).toBeGreaterThanOrEqual(60_000);

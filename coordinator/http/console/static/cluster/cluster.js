@@ -119,6 +119,9 @@ function showProblems(state) {
   const { nodes, underReplicatedSlots, rf, copies, voters, stateAt } = state;
   const { clocks, balance, zoneProblem, certificateProblem, purgeProblem } = state;
   const down = nodes.filter(({ state }) => state === "down");
+  // Starting a node does not help with any other reason.
+  const stopped = down.filter(({ unreachable = "refused" }) => ["refused", "no answer"].includes(unreachable));
+  const unreached = nodes.filter((node) => node.unreachable !== undefined && !stopped.includes(node));
   const damaged = nodes.filter(({ damage }) => damage !== undefined);
   const silent = voters.filter(({ answers }) => !answers).length;
   const problems = [
@@ -135,12 +138,13 @@ function showProblems(state) {
     balance !== undefined && `Balance: ${balance}.`,
     purgeProblem !== undefined && `Purge: ${purgeProblem}.`,
     ...damaged.map(({ id, problem }) => `${id}: ${problem}.`),
+    ...unreached.filter((node) => !damaged.includes(node)).map(({ id, problem }) => `${id}: ${problem}.`),
     certificateProblem !== undefined && `TLS: ${certificateProblem}.`,
     // Last, because the commands follow it.
-    down.length > 0 &&
-      `Down: ${down.map(({ id }) => id).join(", ")}. Start ${down.length === 1 ? "it" : "them"} again with:`,
+    stopped.length > 0 &&
+      `Down: ${stopped.map(({ id }) => id).join(", ")}. Start ${stopped.length === 1 ? "it" : "them"} again with:`,
   ].filter((text) => typeof text === "string");
-  const commands = [...new Set(down.map(({ startCommand }) => startCommand))].map((text) => command(text));
+  const commands = [...new Set(stopped.map(({ startCommand }) => startCommand))].map((text) => command(text));
   showBanner(problems, down.length + damaged.length > 0 ? "bad" : "warn", ...commands);
 }
 

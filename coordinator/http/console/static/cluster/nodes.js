@@ -65,13 +65,16 @@ export function showNodes({ at, nodes, operations, slowFrom = NO_LIMITS }) {
 
 /** Below the table, which has no room for more columns. */
 function showStorage(nodes) {
-  const chips = nodes.flatMap(({ id, tableBytes, tableUsedBytes, tombstones, scrubbedAgoMs, damage }) => {
-    if (tombstones === undefined) return [];
-    const table = tableBytes === undefined ? "" : `${bytes(tableUsedBytes)} of ${bytes(tableBytes)} in use · `;
-    const scrubbed = scrubbedAgoMs === undefined ? "" : ` · scrubbed ${duration(scrubbedAgoMs)} ago`;
-    const scrub = damage === undefined ? scrubbed : " · damaged";
-    return [el("li.chip", el("b", id), el("span.small", table + plural(tombstones, "tombstone") + scrub))];
-  });
+  const chips = nodes.flatMap(
+    ({ id, bytes: stored, tableBytes, tableUsedBytes, tombstones, scrubbedAgoMs, damage }) => {
+      if (tombstones === undefined) return [];
+      const rest = stored > tableUsedBytes ? ", and more in the log" : "";
+      const table = tableBytes === undefined ? "" : `${bytes(tableUsedBytes)} of ${bytes(tableBytes)} in use${rest} · `;
+      const scrubbed = scrubbedAgoMs === undefined ? "" : ` · scrubbed ${duration(scrubbedAgoMs)} ago`;
+      const scrub = damage === undefined ? scrubbed : " · damaged";
+      return [el("li.chip", el("b", id), el("span.small", table + plural(tombstones, "tombstone") + scrub))];
+    },
+  );
   byId("storage").hidden = chips.length === 0;
   const list = byId("tables");
   if (list.textContent !== chips.map(({ textContent }) => textContent).join("")) list.replaceChildren(...chips);
@@ -165,9 +168,10 @@ function fill(row, node, { largest, limits }) {
 }
 
 /** The problem of a node, to be shown next to its state. */
-function problemOf({ state, lastHeardMs, diskFull, missed, behindMs }, slow) {
+function problemOf({ state, lastHeardMs, unreachable, diskFull, missed, behindMs }, slow) {
   if (diskFull) return "disk full";
-  if (lastHeardMs === null) return "never answered";
+  if (unreachable !== undefined && unreachable !== "no answer") return unreachable;
+  if (lastHeardMs === null) return "no answer";
   if (lastHeardMs >= SILENT_MS) return `silent for ${duration(lastHeardMs)}`;
   return slow ?? (missed > 0 && state !== "joining" ? `behind for ${duration(behindMs)}` : undefined);
 }

@@ -1,0 +1,86 @@
+// What `nodes`, the log and a waiting coordinator say about a process that is not reached.
+import { expect, test } from "vitest";
+import type { NodeStatus } from "../../../../shared/protocol/client-messages.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
+import { A, B, C, FIRST, SECOND } from "../../../simulation/scripts/script.ts";
+import { addMembers } from "../../../simulation/world/members.ts";
+import { World } from "../../../simulation/world/world.ts";
+
+simulateSlots(16);
+
+function threeNodes(): { readonly world: World; readonly reasons: () => string[] } {
+  const log: string[] = [];
+  const world = new World(1, { trace: (text) => void log.push(text) });
+  for (const address of [A, B, C]) world.addNode(address);
+  world.startCoordinator();
+  addMembers(world, 3);
+  return { world, reasons: () => log.flatMap((line) => /cannot reach [^()]*\([a-z ]+\)/.exec(line) ?? []) };
+}
+
+function nodeB(world: World): NodeStatus | undefined {
+  const nodes = world.ask({ op: "nodes" }, 60_000, world.leader?.process.name)["nodes"] as NodeStatus[];
+  return nodes.find(({ id }) => id === "B");
+}
+
+const CAUSES: Readonly<Record<string, (world: World) => () => void>> = {
+  refused(world) {
+    world.crashNode(B);
+    return () => world.startNode(B);
+  },
+  "no answer"({ network }) {
+    network.block(FIRST, B);
+    return () => network.heal();
+  },
+  "another node"({ network }) {
+    const correct = network.misroute(B, C);
+    for (const connection of network.connectionsOf(B)) connection.break();
+    return correct;
+  },
+};
+
+test.each(Object.keys(CAUSES))("%s: nodes shows the reason until its cause ends, and the log has it once", (reason) => {
+  const { world, reasons } = threeNodes();
+  const sentence = `cannot reach node B at ${B} (${reason})`;
+  const end = CAUSES[reason]?.(world);
+  world.runFor(4_000);
+  for (let look = 0; look < 30; look++) {
+    expect(nodeB(world)).toMatchObject({ unreachable: reason, problem: expect.stringContaining(sentence) });
+    expect(nodeB(world)?.problem).not.toMatch(/removenode|empty/);
+    world.runFor(130);
+  }
+  end?.();
+  world.runFor(10_000);
+  expect(nodeB(world)).toMatchObject({ state: "up" });
+  expect(Object.keys(nodeB(world) ?? {}).filter((field) => /unreachable|problem/.test(field))).toEqual([]);
+  expect(reasons()).toEqual([sentence]);
+});
+
+test("a coordinator that waits for voters gives the reason for each", () => {
+  const { world } = threeNodes();
+  world.crashCoordinator();
+  world.crashNode(B);
+  world.network.misroute(C, A);
+  world.startCoordinator();
+  world.runFor(5_000);
+  const { message } = world.ask({ op: "status" });
+  expect(message).toContain(`cannot reach node B at ${B} (refused)`);
+  expect(message).toContain(`cannot reach node C at ${C} (another node)`);
+});
+
+test("a standby logs once that it cannot reach the leader", () => {
+  const { world, reasons } = threeNodes();
+  world.network.block(SECOND, FIRST);
+  world.startCoordinator(SECOND);
+  world.runFor(10_000);
+  expect(reasons()).toEqual([`cannot reach the leader at ${FIRST} (no answer)`]);
+});
+
+test("a new leader does not count what it has heard as a standby", () => {
+  const { world } = threeNodes();
+  world.startCoordinator(SECOND);
+  world.runFor(60_000);
+  world.nodes.get(B)?.process.pause();
+  world.crashCoordinator(FIRST);
+  world.runFor(8_000);
+  expect(nodeB(world)).toMatchObject({ state: "down", lastHeardMs: null });
+});
