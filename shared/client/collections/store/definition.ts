@@ -100,7 +100,7 @@ export class StoredDefinition {
 
   /** @throws KvError NOT_READY unless the copies agree, or CONDITION_FAILED after a conflict */
   async checkCopies(limits: CommitOptions): Promise<void> {
-    const copies = await new PlainView(this.#client, limits).getMany(this.#keys);
+    const copies = await this.#readCopies(limits);
     if (this.#merge(copies).isWhole) return;
     await this.#commit(copies, undefined, limits); // they may just have been replaced
     throw this.#notReady("has no complete definition");
@@ -112,7 +112,7 @@ export class StoredDefinition {
    * @throws KvError OUTDATED, or CONDITION_FAILED after a conflict
    */
   async change(changed: (now: Seen) => Definition, limits: CommitOptions): Promise<Seen> {
-    const copies = await new PlainView(this.#client, limits).getMany(this.#keys);
+    const copies = await this.#readCopies(limits);
     const { isWhole, now } = this.#merge(copies);
     this.#checkVersion(now.definition);
     const definition = { ...changed(now), maxVersion: Math.max(now.definition.maxVersion, this.#declaration.version) };
@@ -135,6 +135,19 @@ export class StoredDefinition {
 
   get #keys(): string[] {
     return Array.from({ length: DEFINITION_COPIES }, (_, copy) => definitionKey(this.#root, copy));
+  }
+
+  /** An overloaded leader may refuse a part of the batch in every attempt, but admit single reads. */
+  async #readCopies(limits: CommitOptions): Promise<(Value | undefined)[]> {
+    const view = new PlainView(this.#client, limits);
+    try {
+      return await view.getMany(this.#keys);
+    } catch (error) {
+      if (!(error instanceof KvError) || error.code !== "OVERLOADED") throw error;
+    }
+    const copies: (Value | undefined)[] = [];
+    for (const key of this.#keys) copies.push(await view.get(key));
+    return copies;
   }
 
   /** Validates the copies that were read, and replaces them if there is a text. */
