@@ -13,7 +13,7 @@ import type { Client } from "../collections/store/client.ts";
 import { CallDeadline } from "../connection/takeover-signs.ts";
 import type { ClientInternals } from "../requests/client-internals.ts";
 import { CutFeed, folderOf, type Reader, subjectOf } from "./cut-feed.ts";
-import { QUORUM, type ReadLog, RunReads } from "./run-reads.ts";
+import { QUORUM, type ReadLog, RunReads, stateOfEntry } from "./run-reads.ts";
 import { bytesOf, type KeySet, type KeyState, Snapshot } from "./snapshot.ts";
 
 /** Every cursor has passed it. */
@@ -106,7 +106,11 @@ export class ReadCopy implements Reader {
    * A read deletes an expired key (E3), whereas the sweep would leave some of them for later (W17).
    */
   async #delete(copy: Copy, expired: readonly string[]): Promise<void> {
-    for (const read of await this.#client.getMany(expired, QUORUM)) if (read.status === "rejected") throw read.reason;
+    const sentAtMs = monotonicMs();
+    for (const read of await this.#client.getMany(expired, QUORUM)) {
+      if (read.status === "rejected") throw read.reason;
+      if (read.value) copy.snapshot.postpone(stateOfEntry(read.value.key, read.value, sentAtMs));
+    }
     await this.#awaitIssuedWrites(copy);
   }
 

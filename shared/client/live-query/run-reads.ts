@@ -136,7 +136,7 @@ export class RunReads {
 
   /** A value that the snapshot already has is that of the cut, and stays. */
   #store(key: string, entry: Entry | null, sentAtMs: number): KeyState {
-    const state = this.#snapshot.values.get(key) ?? stateOf(changeOf(key, entry), sentAtMs);
+    const state = this.#snapshot.values.get(key) ?? stateOfEntry(key, entry, sentAtMs);
     this.#snapshot.values.set(key, state);
     return state;
   }
@@ -147,11 +147,11 @@ export class RunReads {
   }
 }
 
-function changeOf(key: string, entry: Entry | null): Parameters<typeof stateOf>[0] {
-  if (!entry) return { key, value: null, version: "" };
+export function stateOfEntry(key: string, entry: Entry | null, sentAtMs: number): KeyState {
+  if (!entry) return stateOf({ key, value: null, version: "" }, sentAtMs);
   const { version, expiresAt, ttlMs = 0 } = entry;
   const { value } = entry.toJSON() as { readonly value: WireValue };
-  return { key, value, version, ...(expiresAt && { expiresAt: expiresAt.getTime(), ttlMs }) };
+  return stateOf({ key, value, version, ...(expiresAt && { expiresAt: expiresAt.getTime(), ttlMs }) }, sentAtMs);
 }
 
 function tooLarge(): KvError {

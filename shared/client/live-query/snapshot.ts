@@ -91,6 +91,15 @@ export class Snapshot {
     return [...keys];
   }
 
+  /**
+   * A read has found that a value still lives, perhaps because the cluster's time was set back.
+   * @param found Ignored if its expiry is another one. The feed delivers that change.
+   */
+  postpone(found: KeyState): void {
+    const state = this.values.get(found.key);
+    if (state && state.expiresAt === found.expiresAt) this.values.set(state.key, { ...state, dueAtMs: found.dueAtMs });
+  }
+
   /** The keys that may have expired together with one that the leader has already deleted (W17). */
   leftBehind(nowMs: number): string[] {
     return this.#keysWhere(

@@ -1,5 +1,6 @@
 // Scripted scenarios for `kv.watchQuery` (W16, W17).
 import type { KvClient, KvError, Transaction } from "../../../shared/client/client.ts";
+import { untracked } from "../../../shared/client/warnings/forgotten-tx.ts";
 import { ChangeFeed } from "../../../shared/client/watches/change-feed.ts";
 import { LIVE_QUERY_VOID_MS_MAX } from "../../../shared/limits.ts";
 import { sleep } from "../workloads/application.ts";
@@ -99,7 +100,7 @@ export const LIVE_QUERY_SCRIPTS: Scripts = {
     const { cluster, kv, watch } = scene;
     const putAndDelete = async (): Promise<void> => {
       await kv.put(ONE, "new");
-      await kv.get(TWO);
+      await untracked(() => kv.get(TWO));
       const deliver = cluster.hold(({ from, to }) => to === FIRST && cluster.world.nodes.has(from));
       void kv.delete(TWO, { found: false });
       void sleep(300).then(deliver);
@@ -226,7 +227,20 @@ export const LIVE_QUERY_SCRIPTS: Scripts = {
   "W17-absent": showing(["begun", "absent absent"], ["begun", "brief absent"], async ({ cluster, kv, watch }) => {
     cluster.drop(expirySweep);
     await putAll(kv, [ONE, FAR], "brief", { ttlMs: 2_000 });
-    await watch(reachingFor(FAR, () => sleep(1_500).then(() => kv.get(FAR))));
+    await watch(reachingFor(FAR, () => sleep(1_500).then(() => untracked(() => kv.get(FAR)))));
     await kv.put(FLAG, "new");
+  }),
+
+  // A key outlives the time at which it was due, and every run finds another key absent.
+  "W17-clock": showing(["old brief", "new brief"], ["old brief", "CONDITION_FAILED"], async (scene) => {
+    const { cluster, kv, watch } = scene;
+    let runs = 0;
+    await putAll(kv, [ONE], "brief", { ttlMs: 5_000 });
+    await watch(async (tx) => (await tx.get(`near:${++runs}`), await reading(FLAG, ONE)(tx)));
+    const { nodes, coordinators } = cluster.world;
+    for (const { process } of [...nodes.values(), ...coordinators.values()]) process.disturbClock(-3_600_000, 1);
+    await sleep(5_000);
+    await kv.put(FLAG, "new");
+    await sleep(LIVE_QUERY_VOID_MS_MAX);
   }),
 };

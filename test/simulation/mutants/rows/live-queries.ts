@@ -14,6 +14,7 @@ export const LIVE_QUERIES: Table = {
     ["W17", "expired.length > 0", "false"],
     ["W17-swept", "copy.snapshot.leftBehind(monotonicMs()).length > 0", "false"],
     ["W17-absent", "log.hasSeenAbsence", "false"],
+    ["W17-clock", "if (<<read.value>>)", "false"],
   ],
   "shared/client/live-query/cut-feed.ts": [
     ["W16-cut", "this.#staged.set(change.key, change)", "(this.#staged.set(change.key, change), this.#deliver(0))"],
