@@ -73,6 +73,17 @@ export class Listing {
     return { keys, span: length < end - first ? upTo(keys.at(-1) as string, span, reverse) : span };
   }
 
+  /** The part of a scan from its start, which must not be covered, up to the next known span. */
+  gap(wanted: Span, reverse: boolean): Span {
+    const { low, high } = wanted;
+    if (reverse) {
+      const below = this.#spans.findLast((span) => compareKeys(span.high, high) < 0);
+      return { low: later(below?.high ?? low, low), high };
+    }
+    const above = this.#spans.find((span) => compareKeys(low, span.low) < 0);
+    return { low, high: earlier(above?.low ?? high, high) };
+  }
+
   #countBefore(key: string): number {
     let [low, high] = [0, this.#keys.length];
     while (low < high) {

@@ -69,7 +69,8 @@ export class RunReads {
     if (compareKeys(wanted.low, wanted.high) >= 0) return { keys: [], entries: [] };
     let page = this.#snapshot.listings.get(prefix)?.page(wanted, reverse, pageKeys);
     while (!page) {
-      await this.#fetchPage(wanted, { prefix, reverse, pageKeys, values: options.values });
+      const missing = this.#snapshot.listings.get(prefix)?.gap(wanted, reverse) ?? wanted;
+      await this.#fetchPage(missing, { prefix, reverse, pageKeys, values: options.values });
       page = this.#snapshot.listings.get(prefix)?.page(wanted, reverse, pageKeys);
     }
     const { keys, span } = page;
