@@ -11,7 +11,9 @@ import { CHROMIUM, openBrowser, openPage } from "../support/processes/browser.ts
 import { examplesOf, ROOT, type Running, Terminal } from "./terminal.ts";
 
 const PAGE = "docs/tutorial.md";
-const [PROGRAM = "", LOAD = ""] = examplesOf(PAGE).flatMap(({ language, text }) => (language === "js" ? [text] : []));
+const [PROGRAM = "", VIEWERS = "", LOAD = ""] = examplesOf(PAGE).flatMap(({ language, text }) =>
+  language === "js" ? [text] : [],
+);
 const CAN_RUN = HAS_PACKAGES && CHROMIUM !== undefined;
 /** Neither markup nor a partition key. */
 const ODD_TITLE = "<b>a~x</b>";
@@ -30,6 +32,7 @@ async function setUp() {
   onTestFinished(() => terminal[Symbol.asyncDispose]());
   onTestFinished(() => browser.close());
   fs.symlinkSync(path.join(PACKAGES, "zod"), path.join(terminal.folder, "node_modules/zod"));
+  fs.writeFileSync(path.join(terminal.folder, "viewers.mjs"), VIEWERS);
   const url = `http://127.0.0.1:${port}`;
   const run = async (name: string, source: string): Promise<Running> => {
     const local = source.replace("3000", String(port)).replaceAll("localhost", "127.0.0.1");
