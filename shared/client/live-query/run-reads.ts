@@ -1,5 +1,6 @@
 // The reads of one run of a live query. They come from its snapshot, and what that lacks is fetched
 // into it. Whether the two belong to one state is for read-copy.ts to find out.
+import { allSettled } from "../../all-settled.ts";
 import { KvError } from "../../errors.ts";
 import { LIVE_QUERY_BYTES_MAX, SCAN_LIMIT_DEFAULT } from "../../limits.ts";
 import { compareKeys, type WireValue } from "../../model/record.ts";
@@ -9,6 +10,7 @@ import { unordered } from "../requests/queues/unordered.ts";
 import type { ScanPageWithEntries } from "../requests/results.ts";
 import { Entry } from "../values/entry.ts";
 import { checkKey, type ScanPageOptions } from "../values/options.ts";
+import { outsideLiveQuery } from "../warnings/unfollowed-reads.ts";
 import { END, isIn, type Span, upTo } from "./listing.ts";
 import { bytesOf, KeySet, type KeyState, Snapshot, stateOf } from "./snapshot.ts";
 
@@ -37,6 +39,7 @@ export class RunReads {
   #snapshot: Snapshot;
   #follow: Follow;
   #log = new ReadLog();
+  readonly #fetches = new Set<Promise<unknown>>();
 
   constructor(client: Client, snapshot: Snapshot, follow: Follow) {
     this.#client = client;
@@ -54,6 +57,15 @@ export class RunReads {
     this.#snapshot = new Snapshot();
     this.#follow = async () => {};
     return log;
+  }
+
+  get isFetching(): boolean {
+    return this.#fetches.size > 0;
+  }
+
+  /** Waits for the fetches that have begun so far. */
+  fetchesEnded(): Promise<unknown> {
+    return allSettled(this.#fetches);
   }
 
   async get(key: string): Promise<Entry | null> {
@@ -126,12 +138,18 @@ export class RunReads {
   }
 
   async #fetch<Result>(key: string, read: () => Promise<Result>): Promise<{ result: Result; sentAtMs: number }> {
-    try {
+    const fetching = outsideLiveQuery(async () => {
       await this.#follow(key);
       const sentAtMs = monotonicMs();
       return { result: await read(), sentAtMs };
+    });
+    this.#fetches.add(fetching);
+    try {
+      return await fetching;
     } catch (error) {
       throw this.#failed(error);
+    } finally {
+      this.#fetches.delete(fetching);
     }
   }
 

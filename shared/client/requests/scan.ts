@@ -15,6 +15,7 @@ import {
 } from "../values/options.ts";
 import { onAbort } from "../waits/abort.ts";
 import { Sequence } from "../waits/sequence.ts";
+import { noticeUnfollowed, outsideLiveQuery } from "../warnings/unfollowed-reads.ts";
 import { withPrefix } from "./prefix.ts";
 import type { OperationRunner } from "./operation.ts";
 import { type ScanPage, toPage } from "./results.ts";
@@ -58,6 +59,7 @@ export class Scan implements AsyncGenerator<Item, void, undefined> {
   }
 
   constructor(runner: OperationRunner, options: ScanPageOptions & ScanOptions, clientPrefix: string) {
+    noticeUnfollowed("scan");
     this.#runner = runner;
     this.#options = options;
     this.#clientPrefix = clientPrefix;
@@ -118,6 +120,7 @@ export class Scan implements AsyncGenerator<Item, void, undefined> {
 
   #readPage(): Promise<ScanPage> {
     const prefix = this.#clientPrefix;
+    noticeUnfollowed("scan"); // it may have been made outside of the function
     if (this.#left === undefined) {
       checkScan("scan", this.#options, prefix);
       this.#left = this.#options.limit ?? Infinity;
@@ -159,7 +162,8 @@ export async function deletePrefix(client: PageDeleter, prefix: string, options:
   async function* pages(): AsyncGenerator<ScanPage> {
     let cursor: string | undefined;
     do {
-      const page = await client.scanPage({ prefix, cursor, pageKeys: SCAN_LIMIT_MAX, timeoutMs, signal });
+      const scan = { prefix, cursor, pageKeys: SCAN_LIMIT_MAX, timeoutMs, signal };
+      const page = await outsideLiveQuery(() => client.scanPage(scan));
       yield page;
       ({ cursor } = page);
     } while (cursor !== undefined);

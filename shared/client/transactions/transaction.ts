@@ -17,6 +17,7 @@ import { CLIENT_INTERNALS, type ClientInternals } from "../requests/client-inter
 import { type Committed, rejected, type ScanPageWithEntries } from "../requests/results.ts";
 import type { Entry } from "../values/entry.ts";
 import { endTracking, noticeChange } from "../warnings/forgotten-tx.ts";
+import { noticeUnfollowed } from "../warnings/unfollowed-reads.ts";
 import { toJson } from "../values/json.ts";
 import {
   type ChangeOptions,
@@ -34,6 +35,7 @@ import type { CloseGate } from "../requests/close-gate.ts";
 import { conflictingKey } from "../requests/retries/retry-conflicts.ts";
 import { unordered } from "../requests/queues/unordered.ts";
 import type { StreamOf } from "../streams/stream.ts";
+import { type Reader, tooManyGets } from "./read-limits.ts";
 import { ReadSet } from "./read-set.ts";
 import type { Turn, UsedKeys } from "./turn.ts";
 
@@ -47,6 +49,15 @@ export interface Store {
   atomic(): Atomic;
   /** Without them, its transactions take no turns. */
   readonly internals?: ClientInternals | undefined;
+  /** If the transaction is a run of a live query. */
+  readonly liveRun?: LiveRun;
+}
+
+export interface LiveRun {
+  /** Also before a read that needs no request, or that is refused. */
+  beforeRead(): void;
+  /** Resolves when the reads have ended that the function has left pending. */
+  settled(): Promise<void>;
 }
 
 interface Reads {
@@ -56,9 +67,13 @@ interface Reads {
 
 /** The client for a transaction that `gate` holds. */
 export function continuing(client: Store, gate: CloseGate): Store {
+  const read = <Result>(request: () => Result): Result => {
+    noticeUnfollowed("transaction");
+    return gate.continue(request);
+  };
   return {
-    get: (key, options) => gate.continue(() => client.get(key, options)),
-    scanPage: (options) => gate.continue(() => client.scanPage(options)),
+    get: (key, options) => read(() => client.get(key, options)),
+    scanPage: (options) => read(() => client.scanPage(options)),
     atomic: () => gate.continue(() => client.atomic()),
     internals: CLIENT_INTERNALS.get(client),
   };
@@ -175,6 +190,7 @@ export class Transaction {
    * const balance = Number((await tx.get("alice"))?.text() ?? 0);
    */
   async get(key: string): Promise<Entry | null> {
+    this.#store.liveRun?.beforeRead();
     const state = this.#state;
     if (state.name === "sealed" && state.by === "tx.commit") return await this.#getAfter(state.commit, key);
     const change = this.#written.get(key);
@@ -196,9 +212,11 @@ export class Transaction {
     if (this.#state.name !== "running") return;
     const keys = this.#reads.requiredCount;
     this.#ranges?.checkFitsBeside(keys);
-    if (keys <= ATOMIC_CHECKED_KEYS_MAX) return;
-    const limit = `a transaction can check at most ${ATOMIC_CHECKED_KEYS_MAX} keys, and this one reads more`;
-    throw new KvError("BAD_REQUEST", `${limit}; nothing was changed: work through them in several transactions`);
+    if (keys > ATOMIC_CHECKED_KEYS_MAX) throw tooManyGets(this.#reader);
+  }
+
+  get #reader(): Reader {
+    return this.#store.liveRun ? "watchQuery" : "transaction";
   }
 
   async #getAfter(commit: Promise<unknown>, key: string): Promise<Entry | null> {
@@ -261,8 +279,9 @@ export class Transaction {
   }
 
   #page(options: ScanPageOptions, name?: string): Promise<OwnPage> {
+    this.#store.liveRun?.beforeRead();
     Transaction.checkIsOpen(this);
-    this.#ranges ??= new RangeReads(Transaction.unchecked(this).scanPage, this.#written);
+    this.#ranges ??= new RangeReads(Transaction.unchecked(this).scanPage, this.#written, this.#reader);
     this.#checkReadLimit();
     return this.#ranges.page(options, name);
   }
@@ -347,7 +366,7 @@ export class Transaction {
    */
   commit(hasFailed = false): Promise<Committed | undefined> {
     if ("commit" in this.#state) return this.#state.commit;
-    if (this.#state.name === "aborted") return rejected(hasEnded());
+    if (this.#state.name === "aborted") return rejected(hasEnded(this.#reader));
     if (hasFailed) return this.#send(true);
     endTracking(this);
     const commit = this.#send(false);
@@ -383,6 +402,7 @@ export class Transaction {
    * @throws KvError CONDITION_FAILED if a key that was read has changed
    */
   async #send(hasFailed: boolean): Promise<Committed | undefined> {
+    if (this.#store.liveRun && !hasFailed) await this.#store.liveRun.settled();
     this.#reads.dropExcessGuesses();
     const reads = await this.#readsEnded();
     const failure = reads.find((read) => read.status === "rejected");
@@ -462,7 +482,7 @@ export class Transaction {
   /** @throws KvError BAD_REQUEST or PARTIAL if a write could not be part of the commit */
   static checkIsOpen(transaction: Transaction): void {
     if (transaction.#state.name !== "sealed") return;
-    if (transaction.#state.by === "return") throw hasEnded();
+    if (transaction.#state.by === "return") throw hasEnded(transaction.#reader);
     // This error may become that of the whole transaction, which has not failed.
     throw new KvError("PARTIAL", "tx.commit() has ended the transaction without this write: remove that call");
   }
@@ -486,6 +506,7 @@ function afterCommit<Result>(ended: PromiseSettledResult<Result>): PromiseSettle
   return isOfRead ? { status: "rejected", reason: withOutcome(error, "unknown") } : ended;
 }
 
-function hasEnded(): KvError {
-  return new KvError("BAD_REQUEST", "the transaction has ended: await its work inside the function; nothing was sent");
+function hasEnded(reader: Reader): KvError {
+  const ended = reader === "watchQuery" ? "this run of watchQuery" : "the transaction";
+  return new KvError("BAD_REQUEST", `${ended} has ended: await its work inside the function; nothing was sent`);
 }

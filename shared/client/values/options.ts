@@ -525,7 +525,7 @@ const NAMES = {
   deletePrefix: { timeoutMs: true, signal: true } satisfies Names<CommitOptions>,
   "stream.delete": { timeoutMs: true, signal: true } satisfies Names<CommitOptions>,
   watch: { prefix: true, since: true, signal: true } satisfies Names<WatchOptions>,
-  watchQuery: { signal: true },
+  watchQuery: { signal: true, everyMs: true },
   live: { prefix: true, parse: true, schema: true } satisfies Names<LiveOptions>,
   waitFor: { timeoutMs: true, signal: true } satisfies Names<CommitOptions>,
   scan: { ...SCAN_PAGE, limit: true } satisfies Names<ScanPageOptions & ScanOptions>,

@@ -1,21 +1,18 @@
 // Notices a write inside a transaction's function that lacks its `tx`. Such a write commits by
 // itself, in every run. Programs also do that on purpose, so it only causes a warning. A read
 // without `tx` is often intended, and warns only if the transaction then writes what it has read.
-// In a live query it always warns, because the result would go stale.
+// unfollowed-reads.ts does the same for live queries.
 //
 // An AsyncLocalStorage tells the function's calls from concurrent ones. Before Node.js 24, an
 // enabled one triples the cost of each `await` in the process. There, only the first transactions
 // are tracked, none in production, and the storage is disabled whenever none of them runs.
 import { AsyncLocalStorage } from "node:async_hooks";
+import { mayTrack, outsideLiveQuery } from "./unfollowed-reads.ts";
 import { warnOfCollection, warnWithCode } from "./warnings.ts";
 
-const CHEAP_FROM_NODE = 24;
 const COSTLY_TRANSACTIONS_MAX = 100;
 /** The keys and collections that one run remembers. */
 const READS_MAX = 10_000;
-
-const STALE_READ =
-  "the function of watchQuery reads without its tx, so a change of that value causes no new result: use tx.get, or pass { tx }";
 
 /** One run of a function. Timers and sockets may keep it for ever, so its end empties it. */
 interface Run {
@@ -41,12 +38,9 @@ export class WriteTracker {
   readonly connection: object;
   /** Of the client that runs the transaction. */
   readonly prefix: string;
-  /** Whether the function is that of `watchQuery`, whose `tx` is no remedy for a write. */
-  readonly isLive: boolean;
-  readonly #isEnabled = admitTransaction();
+  readonly #isEnabled = mayTrack(++transactions <= COSTLY_TRANSACTIONS_MAX);
 
-  constructor(connection: object, prefix = "", isLive = false) {
-    this.isLive = isLive;
+  constructor(connection: object, prefix = "") {
     this.prefix = prefix;
     this.connection = connection;
   }
@@ -61,11 +55,6 @@ export class WriteTracker {
   }
 }
 
-function admitTransaction(): boolean {
-  if (Number.parseInt(process.versions.node) >= CHEAP_FROM_NODE) return true;
-  return ++transactions <= COSTLY_TRANSACTIONS_MAX && process.env["NODE_ENV"] !== "production";
-}
-
 export function endTracking(tx: object): void {
   const run = runs.get(tx);
   if (!run?.active) return;
@@ -75,7 +64,7 @@ export function endTracking(tx: object): void {
 
 /** For the library's own work, including all that it starts. */
 export function untracked<Result>(work: () => Result): Result {
-  return currentRun() ? storage.run(undefined, work) : work();
+  return currentRun() ? storage.run(undefined, outsideLiveQuery<Result>, work) : outsideLiveQuery(work);
 }
 
 function currentRun(): Run | undefined {
@@ -108,7 +97,7 @@ const WRITES = {
 /** Call it before each write that the application asks for without a `tx`. */
 export function noticeWrite(connection: object, write: keyof typeof WRITES, collection?: string): void {
   for (let run = currentRun()?.active; run; run = run.outer?.active) {
-    if (run.tracker.connection !== connection || run.tracker.isLive) continue;
+    if (run.tracker.connection !== connection) continue;
     const [call, remedy] = WRITES[write];
     const effect = "It commits by itself, and again after each conflict";
     const advice = `${remedy}, or move it after the transaction`;
@@ -125,7 +114,6 @@ export function noticeWrite(connection: object, write: keyof typeof WRITES, coll
 export function noticeRead(connection: object, prefix: string, subject: string): void {
   for (let run = currentRun()?.active; run; run = run.outer?.active) {
     if (run.tracker.connection !== connection) continue;
-    if (run.tracker.isLive) warnWithCode("HOLDFAST_READ_WITHOUT_TX", STALE_READ);
     run.reads ??= new Set();
     if (run.reads.size < READS_MAX) run.reads.add(prefix + subject);
   }

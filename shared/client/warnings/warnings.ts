@@ -28,6 +28,11 @@ export function warnOfCollection(collection: string, code: string, text: string)
   emitOnce(`${code} ${collection}`, `in the collection ${quotedKey(collection)}, ${text}`, code);
 }
 
+/** As `warnWithCode`, but once for each problem, so that an intended read hides no mistake. */
+export function warnOfLiveQuery(problem: string): void {
+  emitOnce(problem, `the function of watchQuery ${problem}`, "HOLDFAST_READ_WITHOUT_TX");
+}
+
 function emitOnce(topic: string, text: string, code: string): void {
   if (warned.has(topic)) return;
   warned.add(topic);

@@ -4,6 +4,7 @@
 // method without a row does not compile. call-order.ts does the waiting.
 
 import { untracked } from "../../warnings/forgotten-tx.ts";
+import { noticeUnfollowed } from "../../warnings/unfollowed-reads.ts";
 import type { CallOrder } from "./call-order.ts";
 import type { MinimalJob } from "./options.ts";
 
@@ -31,6 +32,16 @@ const orderedUnlessVersion: Order = (calls, call, values) =>
 const exclusiveInPart = unordered;
 const orderedInPart = unordered;
 
+const READS = {
+  ...row(afterWritesOfJob, "getJobData", "getState", "isJobInState", "isFinished", "getJobLogs", "getDependencies"),
+  ...row(afterWritesOfJob, "getDependencyCounts", "getProcessedChildrenValues", "getIgnoredChildrenFailures"),
+  ...row(afterWrites, "getCounts", "getCountsPerPriority", "getRanges", "getMetrics", "paginate"),
+  ...row(afterWrites, "getJobScheduler", "isJobScheduler", "getJobSchedulerData"),
+  ...row(afterWrites, "getJobSchedulersRange", "getJobSchedulersCount"),
+  ...row(afterWrites, "getQueueMeta", "getQueueMetaField", "getQueueMetaFields", "hasQueueMetaField"),
+  ...row(afterWrites, "isMaxed", "getRateLimitTtl", "getDeduplicationJobId"),
+};
+
 const METHOD_ORDER = {
   // Writes
   ...row(orderedInPart, "addJob", "addJobs", "addFlow"),
@@ -46,14 +57,7 @@ const METHOD_ORDER = {
   ...row(barrier, "promoteJobs", "drain", "obliterate"),
   ...row(barrierUnlessFinished, "cleanJobsByState"),
   ...row(afterWrites, "retryFinishedJobs"),
-  // Reads
-  ...row(afterWritesOfJob, "getJobData", "getState", "isJobInState", "isFinished", "getJobLogs", "getDependencies"),
-  ...row(afterWritesOfJob, "getDependencyCounts", "getProcessedChildrenValues", "getIgnoredChildrenFailures"),
-  ...row(afterWrites, "getCounts", "getCountsPerPriority", "getRanges", "getMetrics", "paginate"),
-  ...row(afterWrites, "getJobScheduler", "isJobScheduler", "getJobSchedulerData"),
-  ...row(afterWrites, "getJobSchedulersRange", "getJobSchedulersCount"),
-  ...row(afterWrites, "getQueueMeta", "getQueueMetaField", "getQueueMetaFields", "hasQueueMetaField"),
-  ...row(afterWrites, "isMaxed", "getRateLimitTtl", "getDeduplicationJobId"),
+  ...READS,
   // A worker's own loop, maintenance, events and the connection
   ...row(unordered, "moveToActive", "waitForJob", "extendLock", "extendLocks", "updateJobSchedulerNextMillis"),
   ...row(unordered, "moveStalledJobsToWait", "removeOrphanedJobs", "removeDeprecatedPriorityKey"),
@@ -80,7 +84,9 @@ export function applyMethodOrder<Backend extends Record<Listed, Method>>(
       return await order(callsOf(this), () => method.apply(this, args), ...args);
     }
     const call = order === unordered ? method : inOrder;
+    const isRead = name in READS;
     function asOwnWork(this: Backend, ...args: never[]): Promise<unknown> {
+      if (isRead) noticeUnfollowed("queue");
       return untracked(() => call.apply(this, args));
     }
     Object.defineProperty(prototype, name, { value: asOwnWork, writable: true, configurable: true });

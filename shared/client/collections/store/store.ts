@@ -10,6 +10,7 @@ import { runTransaction } from "../../transactions/run-transaction.ts";
 import { continuing, type Transaction } from "../../transactions/transaction.ts";
 import { HASTE, type TurnOptions } from "../../transactions/turn.ts";
 import { noticeChange, noticeRead, untracked } from "../../warnings/forgotten-tx.ts";
+import { noticeUnfollowed, type UnfollowedRead } from "../../warnings/unfollowed-reads.ts";
 import type { Client } from "./client.ts";
 import { withDamageAdvice } from "./damage-advice.ts";
 import type { Declaration } from "../model/declaration.ts";
@@ -60,12 +61,13 @@ export class Store {
   read<Result>(options: RecordOptions, work: (view: QueryView) => Promise<Result>): Promise<Result> {
     const { tx } = options;
     if (tx !== undefined) return this.advising(this.#join(tx, work));
-    this.noticeRead();
+    this.noticeRead("collection");
     return this.advising(work(new PlainView(this.client, options)));
   }
 
   /** For a read without `tx`, which may be inside a transaction's function. */
-  noticeRead(): void {
+  noticeRead(read: UnfollowedRead): void {
+    noticeUnfollowed(read);
     noticeRead(this.internals.finder, this.internals.prefix, this.root);
   }
 

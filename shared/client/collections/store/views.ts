@@ -18,6 +18,10 @@ import { Sequence } from "../../waits/sequence.ts";
 import { untracked } from "../../warnings/forgotten-tx.ts";
 import type { Client } from "./client.ts";
 
+const STILL_RUNNING =
+  "a call of a collection is still running: await it; nothing was changed. " +
+  "Promise.all leaves its other calls running when one fails: to catch that error, use Promise.allSettled";
+
 export interface Expiry {
   readonly ttlMs?: number;
   readonly expiresAt?: Date;
@@ -123,8 +127,7 @@ export class TransactionView implements QueryView {
     const view = new TransactionView(tx, takeCopy());
     this.#ofCallers.set(tx, view);
     Atomic.require(atomic, async () => {
-      if (!view.#calls.isIdle)
-        throw badRequest("a call of a collection is still running: await it; nothing was changed");
+      if (!view.#calls.isIdle) throw badRequest(STILL_RUNNING);
     });
     return view;
   }

@@ -2,11 +2,10 @@
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import type { KvClient, StandardSchema, Transaction } from "../../../../shared/client/client.ts";
 import { Session } from "../../../../shared/client/connection/session.ts";
-import { ATOMIC_CHECKED_KEYS_MAX, LIVE_QUERY_BYTES_MAX } from "../../../../shared/limits.ts";
+import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_RANGE_KEYS_MAX, LIVE_QUERY_BYTES_MAX } from "../../../../shared/limits.ts";
 import { READER, TeamCluster } from "../../../applications/team-cluster.ts";
 import { soon } from "../../../support/polling.ts";
 import { toArray } from "../../../support/to-array.ts";
-import { useWarnings, warned } from "../collections/warned.ts";
 import { numbers, STORES, useStore } from "../transactions/stores.ts";
 
 interface Ticket {
@@ -56,6 +55,27 @@ describe.each(STORES)("on %s", (kind) => {
     await shows(["nobody", undefined, 0]);
   });
 
+  test("a function may catch the error of a Promise.all, which a transaction may not", async () => {
+    const kv = client();
+    const tickets = kv.collection("tickets", { schema, indexes: { all: {} } });
+    await tickets.prepare();
+    await tickets.insertMany(numbers(20).map((at) => ({ id: `${at}`, owner: "ann" })));
+    const page = (tx: Transaction): Promise<string> =>
+      Promise.all([
+        tickets.get("1", { tx }).then((ticket) => ticket?.owner ?? Promise.reject(new Error("not found"))),
+        tickets.list("all", {}, { tx, limit: 1, filter: ({ owner }) => owner === "bob" }),
+        tickets.count("all", {}, { tx }),
+      ]).then(
+        ([owner]) => owner,
+        () => "withdrawn",
+      );
+    const { shows } = watching(kv, page);
+    await shows("ann");
+    await tickets.delete("1");
+    await shows("withdrawn");
+    await expect(kv.transaction(page)).rejects.toThrow(/still running.*Promise\.all .*Promise\.allSettled/);
+  });
+
   test("no result shows half of a transfer, and results arrive while transfers continue", async () => {
     const kv = client();
     const accounts = numbers(6).map((number) => `account:${number}`);
@@ -70,29 +90,6 @@ describe.each(STORES)("on %s", (kind) => {
     };
     await Promise.all(accounts.slice(1).map(transfer));
     expect(new Set(seen.results.map((balances) => balances.reduce((sum, one) => sum + one)))).toEqual(new Set([600]));
-  });
-});
-
-describe("a read without tx", () => {
-  const client = useStore("open");
-  useWarnings();
-
-  test("warns, and one with tx or beside the function does not", async () => {
-    // Older versions track only the first functions of a process, and this one runs many files.
-    const versions = { ...process.versions, node: "24.0.0" };
-    vi.spyOn(process, "versions", "get").mockReturnValue(versions);
-    const kv = client();
-    const tickets = kv.collection("tickets", { schema });
-    await tickets.prepare();
-    const firstResult = async (query: (tx: Transaction) => unknown): Promise<void> => {
-      for await (const _ of kv.watchQuery(query)) return void (await kv.get("in the loop"));
-    };
-    await firstResult((tx) => Promise.all([tx.get("key"), tickets.get("1", { tx })]));
-    expect(warned()).toEqual([]);
-    for (const read of [() => kv.get("key"), () => tickets.get("1")]) {
-      await firstResult(read);
-      expect(warned()).toEqual(["READ_WITHOUT_TX"]);
-    }
   });
 });
 
@@ -167,11 +164,22 @@ describe("on open", () => {
     expect([await kv.get("key"), await tickets.get("1")]).toEqual([null, { id: "1", owner: "ann" }]);
   });
 
-  test("it reads as many keys as a transaction", async () => {
-    const reading = (count: number) => (tx: Transaction) =>
-      Promise.all(numbers(count).map((at) => tx.get(`key:${at}`)));
-    expect(await errorOf(client(), reading(ATOMIC_CHECKED_KEYS_MAX))).toMatchObject({ done: false });
-    expect(await errorOf(client(), reading(2 * ATOMIC_CHECKED_KEYS_MAX))).toMatchObject({ code: "BAD_REQUEST" });
+  test("it gets 1,001 keys, or 1,000 keys and pages, and its errors do not speak of transactions", async () => {
+    const reading = (gets: number, scans: number) => async (tx: Transaction) => {
+      await Promise.all(numbers(gets).map((at) => tx.get(`key:${at}`)));
+      await Promise.all(numbers(scans).map((at) => toArray(tx.scan({ prefix: `rows:${at}~` }))));
+    };
+    const message = expect.stringMatching(/^the function of watchQuery (?!.*(transaction|changed))/) as string;
+    const [kv, max] = [client(), ATOMIC_CHECKED_KEYS_MAX];
+    expect(await errorOf(kv, reading(max + 1, 0))).toMatchObject({ done: false });
+    expect(await errorOf(kv, reading(max + 2, 0))).toMatchObject({ code: "BAD_REQUEST", message });
+    expect(await errorOf(kv, reading(max - 1, 1))).toMatchObject({ done: false });
+    expect(await errorOf(kv, reading(max, 1))).toMatchObject({ code: "TOO_LARGE", message });
+    await kv.putMany(numbers(ATOMIC_RANGE_KEYS_MAX).map((at) => [`rows~${at}`, ""]));
+    const scan = (tx: Transaction) => toArray(tx.scan({ prefix: "rows~" }));
+    expect(await errorOf(kv, scan)).toMatchObject({ done: false });
+    await kv.put("rows~more", "");
+    expect(await errorOf(kv, scan)).toMatchObject({ code: "TOO_LARGE", message });
   });
 
   test("values beyond its memory are an error, but their keys are not, nor are changes that wait", async () => {
