@@ -334,7 +334,10 @@ function contending(random: Random): Scenario {
   return { ...scenario, faults: [], faultEveryMs: 0, zones: false, changes: 0, servedMin: SERVED_MIN };
 }
 
-/** Live queries read what other clients write, under the faults of `booking` (W16, W17). */
+/**
+ * Live queries read what other clients write, under the faults of `booking` (W16, W17). In a quarter
+ * of the runs, the clocks are wrong, too.
+ */
 function viewing(random: Random): Scenario {
   const applications = {
     does: "liveQueries",
@@ -344,10 +347,13 @@ function viewing(random: Random): Scenario {
     timeoutMs: pick(random, [1_000, 5_000]),
   } as const;
   const scenario = { ...booking(random), applications, faultEveryMs: pick(random, [0, 500, 1_500, 1_500]) };
+  // Filled disks stay full until the clients are done, and these need their writes to finish.
+  const faults = scenario.faults.map((fault) => (fault === "fill disks" ? "disk full" : fault));
+  const wrongClocks = chance(random, 0.25);
   return {
     ...scenario,
-    // Filled disks stay full until the clients are done, and these need their writes to finish.
-    faults: scenario.faults.map((fault) => (fault === "fill disks" ? "disk full" : fault)),
+    clients: { ...scenario.clients, wrongClocks },
+    faults: wrongClocks ? [...faults, "wrong clock", "clocks jump", "clocks jump"] : faults,
     quorumReaders: false,
     pubsub: false,
   };

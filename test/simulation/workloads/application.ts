@@ -14,6 +14,8 @@ export interface ApplicationContext {
   readonly sharedKeys: readonly string[];
   /** The run counts the calls that are served, so each needs a timeout that can be met. */
   readonly countsServed: boolean;
+  /** The cluster's time may jump, so keys may expire at any time, or outlive the run. */
+  readonly wrongClocks: boolean;
 }
 
 export interface Application {

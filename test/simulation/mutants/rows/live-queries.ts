@@ -16,10 +16,12 @@ export const LIVE_QUERIES: Table = {
     ["W17-absent", "log.hasSeenAbsence", "false"],
     ["W17-clock", "if (<<read.value>>)", "false"],
   ],
+  "shared/client/live-query/listing.ts": [["W16-overlap", "later(last.high, span.high)", "span.high"]],
   "shared/client/live-query/cut-feed.ts": [
     ["W16-cut", "this.#staged.set(change.key, change)", "(this.#staged.set(change.key, change), this.#deliver(0))"],
     ["W16-behind", "<<this.#end()>>; // W9", "undefined"],
     ["W16-reset", "if (<<this.isLive>>) this.#end", "false"],
+    ["W16-prefix", "[internals.prefix, folder]", "[folder]"],
     ["W16-outage", "reader.lost(error)", "undefined"],
   ],
   "shared/client/live-query/watch-query.ts": [["W16-starved", "++voidRuns >= RUNS_MAX", "++voidRuns < 0"]],

@@ -6,12 +6,14 @@ import { type Contents, EXPIRING, type Shelf } from "./shelf.ts";
 
 export class Judge {
   readonly #shelves: readonly Shelf[];
+  readonly #wrongClocks: boolean;
   /** The earliest moment, and by shelf the earliest step, that the last result may stand for. */
   #atMs = monotonicMs();
   #steps: readonly number[];
 
-  constructor(shelves: readonly Shelf[]) {
+  constructor(shelves: readonly Shelf[], wrongClocks: boolean) {
     this.#shelves = shelves;
+    this.#wrongClocks = wrongClocks;
     this.#steps = shelves.map(() => 0);
   }
 
@@ -20,6 +22,7 @@ export class Judge {
     const fitting = this.#shelves.map((shelf) =>
       [...shelf.steps.keys()].filter((number) => {
         const { contents } = shelf.steps[number]!;
+        if (this.#wrongClocks) return showsAnyExpiry(readings, shelf, contents);
         return shows(readings, shelf, contents) || shows(readings, shelf, afterExpiry(contents));
       }),
     );
@@ -41,12 +44,22 @@ export class Judge {
 
   /** Call it when all steps are confirmed. */
   isCurrent(readings: readonly Reading[]): boolean {
-    return this.#shelves.every((shelf) => shows(readings, shelf, afterExpiry(shelf.steps.at(-1)!.contents)));
+    return this.#shelves.every((shelf) => {
+      const { contents } = shelf.steps.at(-1)!;
+      return this.#wrongClocks
+        ? showsAnyExpiry(readings, shelf, contents)
+        : shows(readings, shelf, afterExpiry(contents));
+    });
   }
 }
 
 function shows(readings: readonly Reading[], { name }: Shelf, contents: Contents): boolean {
   return readings.every(({ question, seen }) => question.shelf !== name || answerOf(contents, question) === seen);
+}
+
+/** The manual's exception: values that expire because the time jumps need not leave together. */
+function showsAnyExpiry(readings: readonly Reading[], shelf: Shelf, contents: Contents): boolean {
+  return readings.every((one) => shows([one], shelf, contents) || shows([one], shelf, afterExpiry(contents)));
 }
 
 function afterExpiry(contents: Contents): Contents {

@@ -1,6 +1,7 @@
 // The function of a live query reads shelves at random, and returns what it has asked and seen.
 // Each such reading can be repeated on the true contents of its shelf.
 import type { KvClient, Transaction } from "../../../../shared/client/client.ts";
+import { monotonicMs } from "../../../../shared/process/clock.ts";
 import { toArray } from "../../../support/to-array.ts";
 import { between, chance, pick, type Random } from "../../world/random.ts";
 import { type Contents, EXPIRING, groupOf, GROUPS, isRecord, itemsOf, KEYS, RECORDS, ROWS } from "./shelf.ts";
@@ -38,6 +39,23 @@ export function drawQuestion(random: Random, shelves: readonly string[]): Questi
   if (kind !== "scan") return { shelf, kind, group, ...page };
   const [from, to] = [pick(random, ["", "", "2", "3"])!, pick(random, [undefined, undefined, "3", "6"])];
   return { shelf, kind, from, to, ...page, values: chance(random, 0.5), pageKeys: between(random, 1, 6) };
+}
+
+/** A scan of many rows, and one of a part of them, in any order. */
+export function drawOverlappingScans(random: Random, shelf: string): Question[] {
+  const scan = (from: string, to: string | undefined): Question => {
+    const way = { reverse: chance(random, 0.5), values: chance(random, 0.3), pageKeys: pick(random, [3, 10, 10])! };
+    return { shelf, kind: "scan", from, to, limit: ROWS.length, ...way };
+  };
+  const from = between(random, 0, 3);
+  const scans = [scan("", pick(random, [undefined, "7"])), scan(`${from}`, `${from + between(random, 1, 2)}`)];
+  return chance(random, 0.5) ? scans : scans.reverse();
+}
+
+/** As a list up to `new Date()`: its end is new in every run, and passes a row now and then. */
+export function scanUpToNow(shelf: string, reverse: boolean): Question {
+  const to = ((monotonicMs() / 500) % ROWS.length).toFixed(4);
+  return { shelf, kind: "scan", from: "", to, reverse, limit: 3, values: true, pageKeys: 3 };
 }
 
 export async function ask(kv: KvClient, tx: Transaction, question: Question): Promise<Reading> {

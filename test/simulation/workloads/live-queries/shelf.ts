@@ -60,18 +60,19 @@ export class Shelf {
     this.name = name;
   }
 
-  async write(kv: KvClient, random: Random): Promise<void> {
+  /** @param isOfRow It writes one row, which only a query that follows that row notices. */
+  async write(kv: KvClient, random: Random, isOfRow = false): Promise<void> {
     const number = this.steps.length;
-    const kind = pick(random, ["plain", "plain", "plain", "commit", "commit", "expiring"]);
+    const kind = isOfRow ? "plain" : pick(random, ["plain", "plain", "plain", "commit", "commit", "expiring"]);
     const draw = (names: readonly string[]): [string, boolean] => [pick(random, names)!, chance(random, 0.65)];
     const changes = new Map(
       kind === "expiring"
         ? EXPIRING.map((name) => [name, true])
         : kind === "plain"
-          ? [draw([...KEYS, ...ROWS])]
+          ? [draw(isOfRow ? ROWS : [...KEYS, ...ROWS])]
           : [KEYS, KEYS, ROWS, RECORDS].map(draw),
     );
-    const expiry = kind === "expiring" ? { ttlMs: between(random, 50, 800) } : {};
+    const expiry = kind === "expiring" ? { ttlMs: between(random, 50, pick(random, [800, 800, 3_000])!) } : {};
     const contents = new Map(this.steps.at(-1)!.contents);
     for (const [name, isPut] of changes) void (isPut ? contents.set(name, number) : contents.delete(name));
     const step = { contents, begunAtMs: monotonicMs(), confirmedAtMs: Infinity };
