@@ -7,7 +7,9 @@ export interface Intended {
   readonly answers: readonly string[];
 }
 
-export const INTENDED: readonly Intended[] = [];
+export const INTENDED: readonly Intended[] = [
+  { reason: "The option everyMs is new.", answers: ["watchQuery with everyMs"] },
+];
 
 /** The calls that write, by their owner. */
 const WRITERS = {

@@ -217,6 +217,11 @@ async function useLiveMaps(kv: KvClient): Promise<void> {
     const results = kv.watchQuery(async (tx) => (await tx.get("n:1"))?.text(), { signal: undefined });
     return [await results.next(), await results.return()];
   });
+  await ask("watchQuery with everyMs", async () => {
+    let runs = 0;
+    const results = kv.watchQuery(() => ++runs, { everyMs: 50 });
+    return [await results.next(), await results.next(), await results.return()];
+  });
   await askOddOptions("live", "prefix parse schema", async (odd) => (await kv.live(odd)).close());
   const map = await kv.live({ prefix: "n:" });
   await askOdd("live.waitFor", (odd) => map.waitFor(odd));
