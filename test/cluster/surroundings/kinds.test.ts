@@ -5,7 +5,15 @@ import { HAS_PRIVATE_NETWORKS } from "../up/private-network.ts";
 import type { Cause } from "./program.ts";
 import { runProgram } from "./run.ts";
 
+const STALLS: Cause = { kind: "stalling leader", losesLead: false };
+
 const PROGRAMS: Readonly<Record<string, readonly Cause[]>> = {
+  "two nodes with swapped names": [{ kind: "swapped names", member: "n2", other: "n3", restarts: true }],
+  "a name in another cluster": [{ kind: "wrong name", member: "n1", pointsTo: "another cluster", restarts: true }],
+  "a node with another CA": [{ kind: "another CA", member: "n2", restarts: true }],
+  "a standby with a wrong token": [{ kind: "wrong token", member: "c2", restarts: true }],
+  "a dead node and a stalling leader": [STALLS, { kind: "dead node", member: "n3", by: "kill" }],
+  "a moved node and a stalling leader": [STALLS, { kind: "moved node", member: "n1" }],
   "a full log pipe": [{ kind: "full log pipe", member: "c1" }],
 };
 
