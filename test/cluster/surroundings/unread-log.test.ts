@@ -6,15 +6,18 @@ import { connect } from "node:net";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
+import { openSession } from "../../../shared/client/connection/session.ts";
 import { soon, until } from "../../support/polling.ts";
 import { freePort } from "../../support/ports.ts";
 import { LogPipe } from "../../support/processes/log-pipe.ts";
-import { type NodeProcess, programEnv, RawLink, startProgram } from "../../support/processes/node-process.ts";
+import { type NodeProcess, programEnv, startProgram } from "../../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
 import { startCluster } from "../../support/test-cluster.ts";
 
 const NODE_SERVER = fileURLToPath(new URL("../../../node_server", import.meta.url));
 const CONTROL_S = "\u0013";
+/** A frozen server accepts connections, and never answers. */
+const ATTEMPT_MS = 10_000;
 
 useOwnFolders();
 
@@ -31,11 +34,7 @@ function startLogged(program: "node_server" | "runtime", line: string): NodeProc
 }
 
 async function untilAnswered(port: number): Promise<void> {
-  await soon(async () => {
-    const link = new RawLink(port);
-    const answer = await link.ask({ id: 1, op: "hello", versions: [2, 2] }).finally(() => link.close());
-    expect(answer).toMatchObject({ id: 1 });
-  });
+  await soon(async () => await (await openSession(`127.0.0.1:${port}`, { timeoutMs: ATTEMPT_MS })).close());
 }
 
 async function expectCleanStop({ child }: { readonly child: ChildProcess }): Promise<void> {
@@ -62,7 +61,8 @@ test("a Redis port answers and stops while its log pipe is full", async () => {
   const server = startLogged("runtime", `redis --port ${port} --connect ${cluster.addresses.join()}`);
   await soon(async () => {
     await using socket = connect(port, "127.0.0.1");
-    expect(String(await once(socket.end("PING\r\n"), "data"))).toBe("+PONG\r\n");
+    const reply = await once(socket.end("PING\r\n"), "data", { signal: AbortSignal.timeout(ATTEMPT_MS) });
+    expect(String(reply)).toBe("+PONG\r\n");
   });
   await expectCleanStop(server);
 });
@@ -77,7 +77,9 @@ test("a follower copies and stops while its log pipe is full", async () => {
 
 test("the lines arrive once the pipe is read again, without a further one", async () => {
   const pipe = stalledPipe();
-  await startProgram("node_server", ["0", "--data-dir", "here"], folder, pipe.wrapper).ready;
+  const port = await freePort();
+  startProgram("node_server", [String(port)], folder, pipe.wrapper);
+  await untilAnswered(port);
   pipe.resume();
   await until("the first line", () => pipe.text.includes('"msg":"ready"'));
 });
