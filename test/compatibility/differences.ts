@@ -9,6 +9,10 @@ export interface Intended {
 
 export const INTENDED: readonly Intended[] = [
   { reason: "The option everyMs is new.", answers: ["watchQuery with everyMs"] },
+  {
+    reason: "JavaScript that throws is compiled and runs again, as in 0.9.0, because some modules only load that way.",
+    answers: ["the runs of a schema module that throws"],
+  },
 ];
 
 /** The calls that write, by their owner. */

@@ -43,6 +43,9 @@ const FILES = {
   "server/schema.ts": SCHEMA,
   "mixed.ts": 'import "@/roles"; export * from "@/server/schema";',
   "bundled.mjs": `__dirname; ${SCHEMA}`,
+  "env.mjs": `${SCHEMA} z.object({ PATH: z.string() }).parse(import.meta.env);`,
+  "with-env.ts": `import "./env.mjs"; ${SCHEMA}`,
+  "asserts.mjs": `${SCHEMA} if (typeof require === "undefined") throw new Error("this file needs a bundler");`,
   "throws.mjs": THROWS,
   "throws.cjs": THROWS,
   "imports-it.ts": 'import "./throws.mjs";',
@@ -88,6 +91,9 @@ describe.skipIf(!HAS_PACKAGES)("--schema", () => {
     "server/schema.ts#User",
     "mixed.ts#User",
     "bundled.mjs#User",
+    "env.mjs#User",
+    "with-env.ts#User",
+    "asserts.mjs#User",
   ])("%s gives only its schema", async (option) => {
     const { code, stdout, stderr } = await get(option);
     expect([code, stdout], stderr).toEqual([0, '{"id":"1","role":"guest"}\n']);
@@ -104,8 +110,8 @@ describe.skipIf(!HAS_PACKAGES)("--schema", () => {
     expect(await get(option)).toMatchObject({ code, stdout: "", stderr: expect.stringMatching(cause) as string });
   });
 
-  test.for(["throws.mjs", "throws.cjs", "imports-it.ts"])("%s fails after one run", async (option) => {
-    expect((await get(option)).stderr).toMatch(/^running\n.*failed to load: SECRET is not set/);
+  test.for(["throws.mjs", "throws.cjs", "imports-it.ts"])("%s fails with its own error", async (option) => {
+    expect((await get(option)).stderr).toMatch(/^(?:running\n){1,2}.*failed to load: SECRET is not set/);
   });
 
   test("a worker that the module starts takes no job", async () => {

@@ -2,7 +2,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { ask, eventually, namesOf, NON_ASCII, shapeOf } from "../answers.ts";
 import type { Cluster } from "./cluster.ts";
-import { askRun, linesOf, start, useShellCommand } from "./processes.ts";
+import { askRun, linesOf, run, start, useShellCommand } from "./processes.ts";
 
 /** An unknown command. Its error marks the end of the output before it. */
 const END = "end-of-output";
@@ -63,6 +63,9 @@ const SCHEMA_MODULE = 'export const Person = { "~standard": { version: 1, valida
 const VIEWS = `
 apps | tokens | tokens shop | show | stats | status | status A | nodes | ring | where apple | usage | usage a --limit 1
 hotkeys --limit 1 | clients | setreplica 1 | plan setreplica 1 | repair A | ops | switch A | switch | help | ? put`;
+const THROWING_MODULE = `import { appendFileSync } from "node:fs";
+  appendFileSync("runs.txt", "x");
+  throw new Error("SECRET is not set");`;
 
 /** Scripts read these without --json. */
 const TEXTS = `
@@ -115,6 +118,11 @@ export async function useShell({ access }: Cluster): Promise<void> {
     await ask(`shell ${line}`, async () => (await documentsOf(line)).map(withSortedProblems));
   writeFileSync("schema.mjs", SCHEMA_MODULE);
   await askRun("runtime", `records people import people.ndjson --schema schema.mjs#Person --json ${access}`);
+  await ask("the runs of a schema module that throws", async () => {
+    writeFileSync("throws.mjs", THROWING_MODULE);
+    const { status } = await run("runtime", `records people count --schema throws.mjs ${access}`);
+    return { status, runs: readFileSync("runs.txt", "utf8").length };
+  });
   await ask("shell del --prefix people: --yes", async () => {
     for (const id of [1, 2]) await outputOf(`records people delete ${id}`); // if that import has worked
     return await documentsOf("del --prefix people: --yes");
