@@ -152,9 +152,11 @@ export interface RecordOptions extends CommitOptions {
   readonly tx?: Transaction | undefined;
 }
 
-// The methods narrow `tx`, because programs extend this interface together with `RecordOptions`.
-/** For `insert`, `put`, `update` and `upsert` of a collection. They refuse a live query's `tx`. */
+/** For `insert`, `put`, `update` and `upsert` of a collection. */
 export interface RecordWriteOptions extends RecordOptions {
+  // The methods narrow it, because programs extend this interface together with `RecordOptions`.
+  /** As for a read, but not that of `kv.watchQuery`. */
+  readonly tx?: Transaction | undefined;
   /**
    * The record and its index entries expire after this many ms. `null` means never. `update(id, {},
    * { ttlMs })` changes only the expiry. Reads do not return the expiry, so also store it in a
