@@ -166,6 +166,14 @@ groups:
         annotations:
           summary: The copy {{ $labels.follower }} has not stored the latest changes.
           action: Read the log of `runtime follow` there, and start it again. If it is retired, run stepdown in a shell, and silence this alert for 30 days.
+      - alert: HoldfastSecretsUnusable
+        # A process and the leader both report the same holder.
+        expr: min by (cluster, namespace, holder) (kv_secrets_usable) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The token or TLS files of {{ $labels.holder }} are unreadable, invalid or expired. It runs, but could not restart.
+          action: Correct the file that status or its log names, which needs no restart. Until then, do not stop it.
       - alert: HoldfastCertificateExpires
         # A process and the leader both report the same holder.
         expr: min by (cluster, namespace, holder, part) (kv_certificate_expiry_timestamp_seconds) - time() < 14 * 86400

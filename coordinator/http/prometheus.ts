@@ -5,6 +5,7 @@
 // increases, so a series that first appeared with a burst of errors would hide that burst.
 
 import { expiryFamily } from "../../shared/model/certificates.ts";
+import { secretsFamily } from "../../shared/model/secret-problems.ts";
 import type { Credentials } from "../../shared/net/auth.ts";
 import { processMetricsText } from "../../shared/process/metrics.ts";
 import {
@@ -50,11 +51,7 @@ export function metricsRoute(backend: Backend, processMetrics: ProcessMetrics, v
 async function familiesOf(backend: Backend, processMetrics: ProcessMetrics, version: string): Promise<Family[]> {
   const gauges = processMetrics.gauges();
   const own = [...processFamilies(processMetrics, version), ...operationFamilies(processMetrics.series())];
-  const standby = [
-    ...own,
-    ...leaderCounters(),
-    ...(processMetrics.certificateFamily ? [processMetrics.certificateFamily()] : []),
-  ];
+  const standby = [...own, ...leaderCounters(), ...(processMetrics.secretFamilies?.() ?? [])];
   if (!gauges) return standby;
   try {
     const [status, metrics, { apps }] = await Promise.all([
@@ -68,6 +65,7 @@ async function familiesOf(backend: Backend, processMetrics: ProcessMetrics, vers
       ...sequencerFamilies(metrics),
       ...clusterFamilies(status),
       expiryFamily(status.certificates ?? []),
+      secretsOf(status),
       ...nodeFamilies(status.nodes, gauges),
       ...rebalanceFamilies(status.operations),
       ...appFamilies(apps),
@@ -163,6 +161,17 @@ function sequencerFamilies({ inFlight, queued, slotsHeld, inDoubt }: MetricsAnsw
     gauge("kv_slots_held", "Slots whose writes wait because the slot is moving", { value: slotsHeld }),
     gauge("kv_keys_in_doubt", "Keys whose last write has an unknown outcome", { value: inDoubt }),
   ];
+}
+
+/** A node that does not answer has no sample. */
+function secretsOf({ coordinatorVersions = [], nodes, secretProblems = [] }: StatusAnswer): Family {
+  const holders = [
+    ...coordinatorVersions.map(({ address }) => `coordinator ${address}`),
+    ...nodes.filter(({ keys }) => keys !== null).map(({ id }) => `node ${id}`),
+  ];
+  return secretsFamily(
+    new Map(holders.map((holder) => [holder, !secretProblems.some((one) => one.holder === holder)])),
+  );
 }
 
 function clusterFamilies(status: StatusAnswer): Family[] {
@@ -349,8 +358,8 @@ export interface ProcessMetrics {
   readonly startCommand: (id: string, address: string) => string;
   /** Starts another storage node, which joins by itself, and returns its id. Only under `up`. */
   readonly startNode?: (() => Promise<string>) | undefined;
-  /** The expiry of this process's certificate. A leader has it in its status. */
-  readonly certificateFamily?: () => Family;
+  /** About this process's certificate and secrets. A leader has that in its status. */
+  readonly secretFamilies?: () => readonly Family[];
   /** For requests to other coordinators. */
   readonly credentials: Credentials;
 }

@@ -3,6 +3,8 @@ import { createServer } from "node:http";
 import { createServer as createTlsServer } from "node:https";
 import { hostname } from "node:os";
 import { ownExpiryFamily } from "../../shared/model/certificates.ts";
+import { secretsFamily } from "../../shared/model/secret-problems.ts";
+import { secretProblemOf } from "../../shared/net/security.ts";
 import { ERRORS } from "../../shared/errors.ts";
 import { CHALLENGE, HttpAuthenticator } from "../../shared/net/http-auth.ts";
 import { opened } from "../../shared/net/listener.ts";
@@ -21,7 +23,9 @@ export interface MetricsHttpOptions extends Pick<RedisServerOptions, "host" | "p
 export async function serveMetrics({ host, port, security, metrics, log }: MetricsHttpOptions): Promise<void> {
   const { tokens, credentials, tlsFiles } = security;
   const { tls } = credentials;
-  const expiry = (): string => prometheusText([ownExpiryFamily(`redis ${hostname()}`, tlsFiles?.report)]);
+  const holder = `redis ${hostname()}`;
+  const secrets = (): string =>
+    prometheusText([ownExpiryFamily(holder, tlsFiles?.report), secretsFamily([[holder, !secretProblemOf(security)]])]);
   const authenticator = new HttpAuthenticator({ tokens, names: [host], log });
   const server = tls ? withCurrentTls(createTlsServer(tlsServerOptions(tls)), tls) : createServer();
   server.maxConnections = CONNECTIONS_MAX;
@@ -36,7 +40,7 @@ export async function serveMetrics({ host, port, security, metrics, log }: Metri
     else if (url === "/livez" || url === "/readyz") response.end("ok\n");
     else if (url === "/metrics")
       metrics().then(
-        (text) => response.writeHead(200, { "content-type": PROMETHEUS_CONTENT_TYPE }).end(expiry() + text),
+        (text) => response.writeHead(200, { "content-type": PROMETHEUS_CONTENT_TYPE }).end(secrets() + text),
         (error: unknown) => response.writeHead(500).end(`${String(error)}\n`),
       );
     else response.writeHead(404).end("there are /metrics, /livez and /readyz\n");

@@ -5,6 +5,7 @@
 
 import { majority } from "../../shared/model/cluster-state.ts";
 import { isEmbeddedAddress, shownAddresses } from "../../shared/model/embedded-address.ts";
+import type { SecretProblem } from "../../shared/model/secret-problems.ts";
 import { mayBeStopped } from "../../shared/model/unreachable.ts";
 import { slowLimits, slownessText } from "../../shared/metrics/node-stalls.ts";
 import type {
@@ -72,6 +73,7 @@ function headLines(answer: StatusAnswer, style: Style): readonly string[] {
     ...(answer.zoneProblem === undefined ? [] : warningLines("Zones", answer.zoneProblem, style)),
     ...(answer.balance === undefined ? [] : [`Balance   ${style.yellow(safeText(answer.balance))}`]),
     ...certificateLines(answer, style),
+    ...(answer.secretProblems ?? []).flatMap((one) => warningLines("Secrets", escaped(secretText(one)), style)),
   ];
 }
 
@@ -210,6 +212,10 @@ function certificateLines({ certificates = [], certificateProblem }: StatusAnswe
     .split(/(?<=;) /)
     .flatMap((problem) => breakLines(escaped(problem), FACT_COLUMNS).split("\n"))
     .map((line, at) => `${at === 0 ? "TLS       " : "          "}${paint(line)}`);
+}
+
+export function secretText({ holder, problem }: SecretProblem): string {
+  return `${holder} could not restart: ${problem}`;
 }
 
 function lacksMajority({ voters }: StatusAnswer): boolean {

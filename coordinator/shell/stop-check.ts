@@ -5,7 +5,9 @@
 // answers for a moment after SIGTERM, so all that has to hold for a while, under one leader.
 
 import { KvError } from "../../shared/errors.ts";
+import { mayBeStopped } from "../../shared/model/unreachable.ts";
 import type { NodeStatus, StatusAnswer } from "../../shared/protocol/client-messages.ts";
+import { secretText } from "./render.ts";
 import { countOf } from "./text.ts";
 
 export const STEADY_MS = 2_000;
@@ -53,9 +55,11 @@ function missingStandby({ standbys: [address] }: StatusAnswer): string {
   return address === undefined ? "there is no standby" : `standby ${address} does not answer`;
 }
 
-function clusterObstacles({ nodes, operations, voters, stateAt, slotsByLiveCopies }: StatusAnswer): string[] {
+function clusterObstacles(answer: StatusAnswer): string[] {
+  const { nodes, secretProblems = [], operations, voters, stateAt, slotsByLiveCopies } = answer;
   const causes = [
     ...nodes.flatMap((node) => nodeObstacle(node) ?? []),
+    ...secretProblems.map(secretText),
     ...operations.filter(({ endedAgoMs }) => endedAgoMs === undefined).map(({ command }) => `${command} has not ended`),
   ];
   // The checks below would only repeat these.
@@ -67,8 +71,9 @@ function clusterObstacles({ nodes, operations, voters, stateAt, slotsByLiveCopie
   return voters.filter(({ answers }) => !answers).map(({ id }) => `voter ${id} does not answer`);
 }
 
-function nodeObstacle({ id, state, keys, diskFull, damage }: NodeStatus): string | undefined {
+function nodeObstacle({ id, state, keys, diskFull, damage, unreachable, problem }: NodeStatus): string | undefined {
   if (damage !== undefined) return `node ${id} is damaged`;
+  if (!mayBeStopped(unreachable) && problem !== undefined) return problem;
   if (keys === null) return `node ${id} does not answer`;
   if (state !== "up") return `node ${id} is ${state}`;
   return diskFull ? `the disk of node ${id} is full` : undefined;

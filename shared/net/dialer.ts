@@ -6,6 +6,7 @@
 //
 // Messages sent on a lost connection may have arrived. The owner decides whether to resend them.
 
+import type { LookupFunction } from "node:net";
 import { clearTimeout, setTimeout } from "../process/timers.ts";
 import { type Credentials, renewToken, TOKEN_HELLO_ID, tokenHello } from "./auth.ts";
 import { type ConnectionOptions, NdjsonConnection } from "./connection.ts";
@@ -21,6 +22,8 @@ export interface DialerOptions {
   readonly credentials: Credentials;
   /** Default: TCP. */
   readonly inside?: InsideNetwork | undefined;
+  /** Default: `lookupHost`. */
+  readonly lookup?: LookupFunction;
 }
 
 /** No handler is called after `stop`. */
@@ -74,10 +77,10 @@ export class Dialer {
   }
 
   #dial(): NdjsonConnection {
-    const { credentials, connection: options, inside } = this.#options;
+    const { credentials, connection: options, inside, lookup } = this.#options;
     const { socket, ready }: { socket: Transport; ready: Dialled["ready"] } = inside
       ? { socket: inside.dial(this.#address), ready: "connect" }
-      : dial(this.#address, credentials.tls);
+      : dial(this.#address, credentials.tls, lookup);
     const connection = new NdjsonConnection(socket, inside ? options : { parser: ndjsonParser, ...options });
     const limit = (ms: number): NodeJS.Timeout => setTimeout(() => connection.destroy(), ms);
     let timer = limit(CONNECT_MS_MAX);

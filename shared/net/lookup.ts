@@ -37,16 +37,20 @@ interface Lookup {
 const IS_EMBEDDED =
   "the store is embedded in an application that is not running, or has no port. Start it with a port, use open() with { shared: true } in every process, or type npx holdfast up";
 
-/** For the option `lookup` of sockets and of HTTP agents. */
-export const lookupHost = cachingLookup({
+const RESOLVERS: Resolvers = {
   system: (name, options) =>
     name === EMBEDDED_HOST
       ? Promise.reject(new Error(IS_EMBEDDED))
       : dns.promises.lookup(name, { ...options, all: true }),
   nameServer: askNameServer,
-});
+};
 
-export function cachingLookup({ system, nameServer }: Resolvers): LookupFunction {
+/** For the option `lookup` of sockets and of HTTP agents. */
+export const lookupHost = cachingLookup(RESOLVERS);
+/** Knows no earlier answers, like a process that has just started. */
+export const lookupAfresh = cachingLookup(RESOLVERS, 0);
+
+export function cachingLookup({ system, nameServer }: Resolvers, namesMax = NAMES_MAX): LookupFunction {
   const running = new Map<string, Lookup>();
   /** The latest answers, in LRU order. */
   const known = new Map<string, LookupAddress[]>();
@@ -55,7 +59,7 @@ export function cachingLookup({ system, nameServer }: Resolvers): LookupFunction
     known.delete(name);
     known.set(name, found);
     const [oldest = name] = known.keys();
-    if (known.size > NAMES_MAX) known.delete(oldest);
+    if (known.size > namesMax) known.delete(oldest);
     return found;
   };
 

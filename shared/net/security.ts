@@ -13,6 +13,7 @@ import { secretText } from "../model/secret-file.ts";
 import { mayExist, type SecretPaths, secretsDirectory, withSecretsOf } from "./secrets/secrets-directory.ts";
 import { TlsFiles } from "./tls-files.ts";
 import { TokenFiles, type TokenSource } from "./secrets/token-files.ts";
+import { wallClockMs } from "../process/clock.ts";
 import { readFileSync, statSync } from "../process/stat-calls.ts";
 
 export interface SecurityFlags extends SecretPaths {
@@ -92,6 +93,12 @@ export function loadSecurity(flags: SecurityFlags, environment: NodeJS.ProcessEn
   };
 }
 
+/** Why a running process could not start or join again with its files. Never has a secret. */
+export function secretProblemOf({ tlsFiles, tokenFiles }: Security): string | undefined {
+  const problems = [tlsFiles?.restartProblem(wallClockMs()), tokenFiles?.restartProblem];
+  return problems.filter((problem) => problem !== undefined).join("; ") || undefined;
+}
+
 function warningAbout(secrets: readonly (string | undefined)[]): string | undefined {
   const files = secrets.filter((file) => file !== undefined && isWorldReadable(file)).join(" ");
   return files === "" ? undefined : `Every user of this machine can read ${files}. Run: chmod o-r ${files}`;
@@ -153,7 +160,7 @@ function adminTokens(
 
 /** The directory's file may be missing or empty, and only a server has to be able to read it. */
 function readOnlyTokens({ readTokenFile }: SecurityFlags, directory: string | undefined): LoadedTokens {
-  if (readTokenFile !== undefined) return loadTokens(readTokenFile, parseTokens);
+  if (readTokenFile !== undefined) return { ...loadTokens(readTokenFile, parseTokens), isRequired: true };
   if (directory === undefined) return { tokens: [] };
   const file = path.join(directory, "read-token");
   try {

@@ -74,6 +74,13 @@ export class TlsFiles implements TlsMaterial {
     return { name: "certificate", ok: problem === undefined, detail };
   }
 
+  /** Why the process could not join again with these files. @param now Milliseconds since 1970. */
+  restartProblem(now: number): string | undefined {
+    if (this.#reloadError !== undefined) return `cannot reload ${this.#names}: ${this.#reloadError}`;
+    const problem = validityProblem(this.#chain, "this process", now);
+    return problem && `${problem}; replace ${this.#expiringFile}`;
+  }
+
   /** Says that the process has a port, so that a renewal must work for a server of this host. */
   serveAs(host: string): void {
     this.#host = host;
@@ -130,9 +137,12 @@ export class TlsFiles implements TlsMaterial {
     if (expiresAt - now >= EXPIRY_WARNING_MS) return;
     if (this.#reminded?.hadExpired === hasExpired && Math.abs(now - this.#reminded.at) < REMINDER_MS) return;
     this.#reminded = { at: now, hadExpired: hasExpired };
-    const file = part === "ca" ? this.paths.ca : this.paths.cert;
     const expiry = `${expiryText(part, "this process", expiresAt - now)} (${timeText(expiresAt)})`;
-    log.warn(`${expiry}. Replace ${file}, which needs no restart`);
+    log.warn(`${expiry}. Replace ${this.#expiringFile}, which needs no restart`);
+  }
+
+  get #expiringFile(): string {
+    return this.#chain.part === "ca" ? this.paths.ca : this.paths.cert;
   }
 
   get #names(): string {

@@ -41,6 +41,7 @@ const HEALTHY: Series = {
   kv_voters: always(3),
   kv_voters_answering: always(3),
   kv_standbys: always(1),
+  'kv_secrets_usable{holder="node A"}': always(1),
   kv_nodes: always(3),
   kv_copies_wanted: always(3),
   'kv_node_lag_seconds{node="A"}': always(0),
@@ -118,6 +119,7 @@ const CAUSES: Readonly<Record<string, readonly Series[]>> = {
     { 'kv_follower_behind_seconds{follower="backups"}': "0x20 _x180" },
   ],
   HoldfastCertificateExpires: [{ [expiry("c1")]: always(14 * DAY_S), [expiry("n1")]: always(14 * DAY_S) }],
+  HoldfastSecretsUnusable: [{ 'kv_secrets_usable{holder="node A"}': always(0) }],
   HoldfastDiskNearlyFull: [{ kv_disk_writable_bytes: always(9) }],
   HoldfastTableDamaged: [
     { 'kv_node_damaged{node="A"}': always(1) },

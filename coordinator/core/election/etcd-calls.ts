@@ -5,8 +5,8 @@
 import { Future } from "../coroutine.ts";
 
 export type EtcdRequest =
-  /** Reads all keys atomically. */
-  | { readonly op: "read"; readonly keys: readonly string[] }
+  /** Reads all keys atomically. `isFresh`: after a new lookup, handshake and login. */
+  | { readonly op: "read"; readonly keys: readonly string[]; readonly isFresh?: boolean }
   /**
    * Compare-and-set: writes all keys if every revision is as expected. Otherwise it writes none and
    * reads `otherwise`.
@@ -70,7 +70,7 @@ export interface EtcdEffect {
 
 export class EtcdCalls {
   readonly #emit: (effect: EtcdEffect) => void;
-  readonly #open = new Map<number, { readonly op: EtcdRequest["op"]; readonly future: Future<EtcdAnswer> }>();
+  readonly #open = new Map<number, { readonly request: EtcdRequest; readonly future: Future<EtcdAnswer> }>();
   #calls = 0;
   /** Why a request has failed. Cleared as soon as etcd has stored something. */
   problem: string | undefined;
@@ -82,7 +82,7 @@ export class EtcdCalls {
   call(request: EtcdRequest): Future<EtcdAnswer> {
     const call = ++this.#calls;
     const future = new Future<EtcdAnswer>();
-    this.#open.set(call, { op: request.op, future });
+    this.#open.set(call, { request, future });
     this.#emit({ type: "etcdRequest", call, request });
     return future;
   }
@@ -90,8 +90,12 @@ export class EtcdCalls {
   answered(call: number, answer: EtcdAnswer): void {
     const open = this.#open.get(call);
     this.#open.delete(call);
+    if (!open) return;
+    const { request, future } = open;
+    // The open connections may work although a new one fails.
+    if (request.op === "read" && request.isFresh === true) return future.resolve(answer);
     if (answer.type === "silent") this.problem = answer.message;
-    else if (open?.op === "change" || open?.op === "grant") this.problem = undefined;
-    open?.future.resolve(answer);
+    else if (request.op === "change" || request.op === "grant") this.problem = undefined;
+    future.resolve(answer);
   }
 }

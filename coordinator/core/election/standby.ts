@@ -67,6 +67,7 @@ export interface StandbyHost {
   readonly address: string;
   /** Its TLS certificate, which the leader shows in `status`. */
   readonly certificate?: () => CertificateReport | undefined;
+  readonly secretProblem?: () => string | undefined;
   /** From 0 to below 1. */
   readonly random: () => number;
   readonly cluster: () => ClusterId | undefined;
@@ -116,6 +117,11 @@ export class Standby {
 
   get epochSeen(): number {
     return this.#epochSeen;
+  }
+
+  /** The newest that a leader has sent. */
+  get state(): ClusterState | undefined {
+    return this.#newest?.state;
   }
 
   /** This coordinator leads already, because it has just created the cluster. */
@@ -220,9 +226,17 @@ export class Standby {
       const { owner, address } = this.#host;
       const ballot = this.#newest?.ballot ?? ZERO;
       const certificate = this.#host.certificate?.();
+      const secretProblem = this.#host.secretProblem?.();
       const dueAt = timers.now + leaderTimeoutMs;
       const request = isGreeted
-        ? { op: "follow", owner, address, ballot, ...(certificate && { certificate }) }
+        ? {
+            op: "follow",
+            owner,
+            address,
+            ballot,
+            ...(certificate && { certificate }),
+            ...(secretProblem && { secretProblem }),
+          }
         : { op: "hello", versions: PROTOCOL_VERSIONS };
       const answer = yield* wait(link.call(request, leaderTimeoutMs));
       const refusal = isGreeted ? undefined : refusalIfTooOld(found.address, answer);

@@ -7,6 +7,8 @@
 // etcd close the connection instead of reporting that, so a reset also counts as an invalid token.
 
 import { Buffer } from "node:buffer";
+import type { LookupFunction } from "node:net";
+import { lookupAfresh } from "../../../shared/net/lookup.ts";
 import type { TlsMaterial } from "../../../shared/net/sockets.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import type { Entry, EtcdAnswer, EtcdRequest } from "../../core/election/etcd-calls.ts";
@@ -29,20 +31,33 @@ export class EtcdGateway {
   readonly #endpoints: readonly string[];
   readonly #login: EtcdLogin | undefined;
   readonly #client: JsonClient;
+  readonly #afresh: () => EtcdGateway;
   /** The member that answered last. */
   #first = 0;
   #token: string | undefined;
   #closed = false;
 
   /** @param material The certificates for `etcds://`. */
-  constructor({ endpoints, tls, login }: Pick<EtcdLocation, "endpoints" | "tls" | "login">, material?: TlsMaterial) {
+  constructor(
+    location: Pick<EtcdLocation, "endpoints" | "tls" | "login">,
+    material?: TlsMaterial,
+    lookup?: LookupFunction,
+  ) {
+    const { endpoints, tls, login } = location;
+    this.#afresh = () => new EtcdGateway(location, material, lookupAfresh);
     this.#endpoints = endpoints;
     this.#login = login;
-    this.#client = new JsonClient(tls, material);
+    this.#client = new JsonClient(tls, material, lookup);
   }
 
   /** Never rejects. */
   async call(request: EtcdRequest): Promise<EtcdAnswer> {
+    if (request.op !== "read" || request.isFresh !== true) return await this.#callMembers(request);
+    const gateway = this.#afresh();
+    return await gateway.#callMembers(request).finally(() => gateway.close());
+  }
+
+  async #callMembers(request: EtcdRequest): Promise<EtcdAnswer> {
     const endsAt = monotonicMs() + CALL_MS_MAX;
     let message = "";
     for (let attempt = 0; attempt < this.#endpoints.length; attempt++) {

@@ -33,10 +33,10 @@ export class JsonClient {
   readonly #agent: Agent;
 
   /** @param material For TLS. Default: the CA certificates of Node.js. */
-  constructor(tls: boolean, material: TlsMaterial | undefined) {
+  constructor(tls: boolean, material: TlsMaterial | undefined, lookup = lookupHost) {
     this.#tls = tls;
     this.#material = material;
-    const options = { keepAlive: true, lookup: lookupHost };
+    const options = { keepAlive: true, lookup };
     this.#agent = tls ? new TlsAgent({ ...options, timeout: IDLE_MS_MAX }) : new Agent(options);
   }
 
@@ -54,6 +54,7 @@ export class JsonClient {
         clearTimeout(timer);
         reject(error);
         request.destroy();
+        request.socket?.destroy(); // V9: the agent would keep it, although it may not lead to an etcd
       };
       const timer = setTimeout(() => fail(new Error("no answer")), timeoutMs);
       request.on("error", (error) => fail(this.#explained(error)));

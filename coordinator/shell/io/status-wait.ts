@@ -1,7 +1,8 @@
 // Polls the cluster for `status --wait`, through restarts and failovers, until ../stop-check.ts
-// says that any one process may stop.
+// says that any one process may stop. Then it checks that new connections work, too.
 
 import { setTimeout as sleep } from "node:timers/promises";
+import type { Session } from "../../../shared/client/connection/session.ts";
 import { isRetryable } from "../../../shared/client/requests/retries/retry-transient.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
@@ -14,7 +15,9 @@ import type { ShellOptions } from "./options.ts";
 const POLL_MS = 250;
 const SHOWN_MAX = 3;
 /** A poll gets this long even at the limit, so that it can name a process that hangs. */
-const POLL_MS_MIN = 2 * STEADY_MS;
+const POLL_MS_MIN = 3 * STEADY_MS;
+/** Longer than a coordinator tries to reach its peers. */
+const REACH_TIMEOUT_MS = 5_000;
 
 interface WaitOptions extends Pick<ShellOptions, "connect"> {
   readonly connection: CoordinatorConnection;
@@ -52,7 +55,8 @@ async function within(limitMs: number, polling: Promise<Poll>): Promise<Poll> {
   }
 }
 
-async function poll(check: StopCheck, { connection, connect, signal }: WaitOptions): Promise<Poll> {
+async function poll(check: StopCheck, options: WaitOptions): Promise<Poll> {
+  const { connection, connect, signal } = options;
   let answer: StatusAnswer;
   try {
     answer = await connection.call<"status">({ op: "status" }, { signal });
@@ -64,8 +68,33 @@ async function poll(check: StopCheck, { connection, connect, signal }: WaitOptio
   const answeredAtMs = monotonicMs();
   const confirmed = await Promise.all(answer.standbys.map((address) => standsBy(address, answer, connect)));
   const verdict = check.judge(answer, confirmed.includes(true), answeredAtMs);
-  const refusals = verdict.mayStop ? await Promise.all(answer.nodes.map((node) => refusalOf(node, connect))) : [];
-  return refusals.flat().length > 0 ? check.blocked(refusals.flat()) : { ...verdict, answer };
+  if (!verdict.mayStop) return verdict;
+  const standbys = answer.standbys.filter((_address, at) => confirmed[at]);
+  const found = await Promise.all([
+    ...answer.nodes.map((node) => refusalOf(node, connect)),
+    obstaclesOf("the leader", async () => await askToReach(await connection.open())),
+    ...standbys.map((address) =>
+      obstaclesOf(`standby ${address}`, async () => {
+        await using session = await connect(address);
+        return await askToReach(session);
+      }),
+    ),
+  ]);
+  return found.flat().length > 0 ? check.blocked(found.flat()) : { ...verdict, answer };
+}
+
+async function askToReach(session: Session): Promise<readonly string[]> {
+  return (await session.call({ op: "reach" }, undefined, { timeoutMs: REACH_TIMEOUT_MS })).obstacles;
+}
+
+/** A coordinator of 0.10.0 cannot check its peers, and is believed. */
+async function obstaclesOf(who: string, ask: () => Promise<readonly string[]>): Promise<string[]> {
+  try {
+    return (await ask()).map((obstacle) => `${who} ${obstacle}`);
+  } catch (error) {
+    if (!(error instanceof KvError)) throw error;
+    return error.code === "UNSUPPORTED_PROTOCOL" ? [] : [`${who} does not answer`];
+  }
 }
 
 /**

@@ -15,6 +15,8 @@ export interface TokenSource {
   /** What it contains at the start. */
   readonly tokens: readonly string[];
   readonly file?: string;
+  /** Whether a start fails if the file is missing or empty. That of admins always does. */
+  readonly isRequired?: boolean;
 }
 
 /** The tokens in a file, or why it is invalid, for the log. */
@@ -23,6 +25,7 @@ type Reading = readonly string[] | string;
 interface PolledFile {
   readonly role: Role;
   readonly file: string;
+  readonly isRequired: boolean;
   /** By the previous poll. */
   seen: Reading;
   /** The latest reading that was applied or refused. */
@@ -38,8 +41,8 @@ export class TokenFiles {
     this.#tokens = { admin: sources.admin.tokens, read: sources.read.tokens };
     this.accepted = new TokenSet(this.#tokens);
     this.#files = ROLES.flatMap((role) => {
-      const { file, tokens } = sources[role];
-      return file === undefined || isPipe(file) ? [] : [{ role, file, seen: tokens, settled: tokens }];
+      const { file, tokens, isRequired = false } = sources[role];
+      return file === undefined || isPipe(file) ? [] : [{ role, file, isRequired, seen: tokens, settled: tokens }];
     });
   }
 
@@ -53,6 +56,15 @@ export class TokenFiles {
       tls,
       onReload: (listener) => this.accepted.onChange(listener),
     };
+  }
+
+  /** Why the process could not start again with these files. */
+  get restartProblem(): string | undefined {
+    for (const { file, isRequired, settled } of this.#files) {
+      if (typeof settled === "string") return settled;
+      if (isRequired && settled.length === 0) return `${file} has no token; add one, or drop --read-token-file`;
+    }
+    return undefined;
   }
 
   /** Polls until the process exits, without keeping it alive. */

@@ -1,10 +1,11 @@
 import { expect, test } from "vitest";
 import { STEADY_MS, StopCheck } from "../../../coordinator/shell/stop-check.ts";
+import type { Session } from "../../../shared/client/connection/session.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { NodeStatus, StatusAnswer } from "../../../shared/protocol/client-messages.ts";
 import type { OperationStatus } from "../../../shared/protocol/rebalance-messages.ts";
 import { FakeCluster } from "./fake-cluster.ts";
-import { runWords } from "./run-shell.ts";
+import { type Printed, runWords } from "./run-shell.ts";
 
 function threeNodes(): FakeCluster {
   const cluster = new FakeCluster();
@@ -27,6 +28,8 @@ function mayStop(...answers: StatusAnswer[]): boolean[] {
 test.each<[string, Partial<StatusAnswer>]>([
   ["there is no leader", { role: "waiting", rf: 0 }],
   ["node A does not answer", withA({ keys: null })],
+  ["cannot reach node A (token)", withA({ keys: null, unreachable: "token", problem: "cannot reach node A (token)" })],
+  ["node A could not restart: key.pem", { secretProblems: [{ holder: "node A", problem: "key.pem" }] }],
   ["node A is joining", withA({ state: "joining" })],
   ["node A is damaged", withA({ damage: "a page" })],
   ["the disk of node A is full", withA({ diskFull: true })],
@@ -78,6 +81,31 @@ test("the command names a missing node beside the missing standby", async () => 
   cluster.status = () => ({ ...withA({ keys: null }), standbys: [] });
   const { errors } = await runWords(["status", "--wait", "1"], { cluster });
   expect(errors).toContain("after 1 s, there is no standby, and node A does not answer;");
+});
+
+/** Runs the wait on a healthy cluster, whose standby answers `reach` in this way. */
+async function waitWith(reach: () => Promise<object>): Promise<Printed> {
+  const [cluster, standby] = [threeNodes(), new FakeCluster()];
+  cluster.status = () => ({ ...HEALTHY, certificateProblem: "it expires in 3 days" });
+  standby.override = reach;
+  const connect = async (address?: string): Promise<Session> => {
+    if (cluster.nodes.some((node) => node.address === address)) throw new KvError("NODE_UNREACHABLE", "a firewall");
+    if (address !== "127.0.0.1:7402") return cluster.session(address);
+    const session = standby.session(address);
+    Object.assign(session.hello, { role: "standby" });
+    return Object.assign(session, { [Symbol.asyncDispose]: () => session.close() });
+  };
+  return await runWords(["status", "--wait", "1"], { connect });
+}
+
+test("a standby that cannot reach a node is an obstacle", async () => {
+  const { errors } = await waitWith(() => Promise.resolve({ obstacles: ["cannot reach node A"] }));
+  expect(errors).toContain("after 1 s, standby 127.0.0.1:7402 cannot reach node A; stop nothing");
+});
+
+test("a standby of 0.10.0, a certificate that expires soon, and nodes out of the shell's reach are none", async () => {
+  const printed = await waitWith(() => Promise.reject(new KvError("UNSUPPORTED_PROTOCOL", "it is older")));
+  expect(printed).toMatchObject({ status: 0 });
 });
 
 test("a wrong token ends the wait, whose seconds may be left out before another option", async () => {

@@ -4,7 +4,7 @@ import fs from "node:fs";
 import { promisify } from "node:util";
 import { afterEach, expect, test, vi } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
-import { cachingLookup } from "../../../shared/net/lookup.ts";
+import { cachingLookup, lookupAfresh } from "../../../shared/net/lookup.ts";
 import { askNameServer, fullNames } from "../../../shared/net/name-server.ts";
 import { FakeServer } from "../client/fake-server.ts";
 import { followFakeTime } from "../../support/fake-time.ts";
@@ -51,6 +51,15 @@ test("a client finds a new leader that has moved, while the DNS server does not 
   expect(second.of("put")).toHaveLength(1);
   await kv.close();
   await second.stop();
+});
+
+test("a fresh lookup does not fall back on an earlier answer", async () => {
+  vi.spyOn(dns.promises, "lookup")
+    .mockResolvedValueOnce(at("127.0.0.1") as never)
+    .mockRejectedValue(failure("EAI_AGAIN"));
+  const find = () => promisify(lookupAfresh)("db1", { all: true });
+  expect(await find()).toEqual(at("127.0.0.1"));
+  await expect(find()).rejects.toMatchObject({ code: "EAI_AGAIN" });
 });
 
 test("a name has one lookup at a time, so one that gets no answer blocks only one thread", async () => {

@@ -3,7 +3,7 @@ import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, w
 import os from "node:os";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
-import { checkBind, isLoopback, loadSecurity, NO_SECURITY } from "../../../shared/net/security.ts";
+import { checkBind, isLoopback, loadSecurity, NO_SECURITY, secretProblemOf } from "../../../shared/net/security.ts";
 import { newAppToken, TokenSet, parseTokens } from "../../../shared/net/auth.ts";
 import { Authority, type CertificateFiles } from "../../support/certificates.ts";
 import { soon } from "../../support/polling.ts";
@@ -40,6 +40,41 @@ function file(name: string, text: string | Buffer): string {
 const tls = (): { tlsCa: string; tlsCert: string; tlsKey: string } => {
   return { tlsCa: files.ca, tlsCert: files.cert, tlsKey: files.key };
 };
+
+describe("the secrets with which a process could not restart", () => {
+  test.each([
+    ["tokenFile", ""],
+    ["tokenFile", `${TOKEN} and more`],
+    ["readTokenFile", ""],
+    ["tlsKey", "-----BEGIN PRIVATE KEY-----\n"],
+  ] as const)("%s with %j is named until it is mended, without a secret", async (option, broken) => {
+    const key = readFileSync(files.key, "utf8");
+    const tokens = { tokenFile: file("admins", TOKEN), readTokenFile: file("readers", READER) };
+    const flags = { ...tls(), ...tokens, tlsKey: file("own.key", key) };
+    const security = loadSecurity(flags, {});
+    const problemWith = async (text: string): Promise<string | undefined> => {
+      writeFileSync(flags[option], text);
+      for (let poll = 0; poll < 2; poll++) {
+        await security.tokenFiles?.poll(undefined);
+        await security.tlsFiles?.poll(Date.now(), undefined);
+      }
+      return secretProblemOf(security);
+    };
+    const intact = readFileSync(flags[option], "utf8");
+    const problem = await problemWith(broken);
+    expect(() => loadSecurity(flags, {})).toThrow(flags[option]);
+    expect(problem).toContain(flags[option]);
+    expect(problem).not.toMatch(new RegExp(`${TOKEN}|${READER}|BEGIN`));
+    expect(await problemWith(intact)).toBeUndefined();
+  });
+
+  test("a certificate counts once it has expired, and not while it only expires soon", () => {
+    const { tlsFiles } = loadSecurity(tls(), {});
+    const expiresAt = tlsFiles?.report.expiresAt ?? 0;
+    expect(tlsFiles?.restartProblem(expiresAt - 60_000)).toBeUndefined();
+    expect(tlsFiles?.restartProblem(expiresAt + 60_000)).toMatch(/has expired .*; replace .*\.pem$/);
+  });
+});
 
 describe("tokens", () => {
   test("a file has one token on each line: all are valid, and the process itself uses the first", () => {

@@ -4,6 +4,10 @@ import { Coordinator, type CoordinatorEffect, type CoordinatorEvent } from "../.
 import type { ClusterFile, ClusterState } from "../../../shared/model/cluster-state.ts";
 import type { LocalVoterFile } from "../../../coordinator/core/election/local-voter.ts";
 import { CHANNELS, type Channel } from "../../../coordinator/core/replicas/link.ts";
+import { Future } from "../../../coordinator/core/coroutine.ts";
+import { PROBE_MS_MAX, type ProbeResult } from "../../../coordinator/core/requests/reach.ts";
+import { NO_ANSWER, type Unreachable } from "../../../shared/model/unreachable.ts";
+import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
 import type { Maintenance } from "../../../coordinator/core/leader.ts";
 import type { OwnerId } from "../../../shared/model/record.ts";
 import { VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
@@ -185,6 +189,8 @@ export class SimulatedCoordinator {
       case "redial":
         for (const connection of this.#links.get(effect.address)?.values() ?? []) connection?.break();
         return;
+      case "probe":
+        return this.#probe(effect.address);
       case "saveVoter":
         this.#saves.push(effect);
         return this.process.after(this.#host.stream(`disk ${this.process.name}`)() * FILE_MS_MAX, () => this.#save());
@@ -264,16 +270,31 @@ export class SimulatedCoordinator {
           channels.set(channel, undefined);
           this.#handle({ type: "linkDown", address, channel });
         }
-        if (connection.id === 0 && channel === "control") this.#failed(address);
+        if (connection.id === 0 && channel === "control")
+          this.#handle({ type: "linkFailed", address, why: this.#whyFailed(address) });
         const random = this.#host.stream(`redial ${this.process.name}>${address}`);
         if (wanted()) this.process.after(random() * REDIAL_MS_MAX, () => this.#redial(address, channel, channels));
       },
     });
   }
 
-  #failed(address: string): void {
-    const isCut = this.#host.network.isCut(this.process.name, address);
-    this.#handle({ type: "linkFailed", address, why: { reason: isCut ? "no answer" : "refused" } });
+  #whyFailed(address: string): Unreachable {
+    return this.#host.network.isCut(this.process.name, address) ? NO_ANSWER : { reason: "refused" };
+  }
+
+  #probe(address: string): void {
+    const result = new Future<ProbeResult>();
+    let opened: Connection | undefined;
+    result.whenDone((found) => {
+      opened?.break();
+      this.#handle({ type: "probed", address, result: found });
+    });
+    this.#host.network.connect(this.process, address, {
+      up: (connection) => (opened = connection).send(this.process, { id: 1, op: "hello", versions: PROTOCOL_VERSIONS }),
+      line: (_connection, hello) => result.resolve({ hello }),
+      down: () => result.resolve({ why: this.#whyFailed(address) }),
+    });
+    this.process.after(PROBE_MS_MAX, () => result.resolve({ why: NO_ANSWER }));
   }
 
   #redial(address: string, channel: Channel, channels: unknown): void {

@@ -69,6 +69,22 @@ test("an etcd without its JSON API is distinguished from other servers", async (
   server.close();
 });
 
+test.each([
+  ["a read reuses the connection", "{}", false, 1],
+  ["a fresh read opens a connection of its own", "{}", true, 2],
+  ["a connection to something that is no etcd is not reused", "<html>", false, 2],
+])("%s", async (_fact, body, isFresh, expected) => {
+  let connections = 0;
+  const server = createServer((_request, response) => response.end(body)).on("connection", () => connections++);
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const gateway = new EtcdGateway({ endpoints: [`127.0.0.1:${(server.address() as AddressInfo).port}`], tls: false });
+  await gateway.call({ op: "read", keys: ["k"] });
+  await gateway.call({ op: "read", keys: ["k"], isFresh });
+  gateway.close();
+  server.close();
+  expect(connections).toBe(expected);
+});
+
 test("a busy etcd gets more than a second to answer", async () => {
   const answer = JSON.stringify({ header: { revision: "7" }, succeeded: true });
   const server = createServer((_request, response) => void setTimeout(() => response.end(answer), 1_200));

@@ -117,7 +117,7 @@ function movedPart({ slotsMoved, slotsTotal }) {
 
 function showProblems(state) {
   const { nodes, underReplicatedSlots, rf, copies, voters, stateAt } = state;
-  const { clocks, balance, zoneProblem, certificateProblem, purgeProblem } = state;
+  const { clocks, balance, zoneProblem, certificateProblem, secretProblems = [], purgeProblem } = state;
   const down = nodes.filter(({ state }) => state === "down");
   // Starting a node does not help with any other reason.
   const stopped = down.filter(({ unreachable = "refused" }) => ["refused", "no answer"].includes(unreachable));
@@ -140,6 +140,7 @@ function showProblems(state) {
     ...damaged.map(({ id, problem }) => `${id}: ${problem}.`),
     ...unreached.filter((node) => !damaged.includes(node)).map(({ id, problem }) => `${id}: ${problem}.`),
     certificateProblem !== undefined && `TLS: ${certificateProblem}.`,
+    ...secretProblems.map(({ holder, problem }) => `Secrets: ${holder} could not restart: ${problem}.`),
     // Last, because the commands follow it.
     stopped.length > 0 &&
       `Down: ${stopped.map(({ id }) => id).join(", ")}. Start ${stopped.length === 1 ? "it" : "them"} again with:`,
