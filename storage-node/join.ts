@@ -13,6 +13,7 @@ import { isRetryable, retryTransient } from "../shared/client/requests/retries/r
 import { KvError } from "../shared/errors.ts";
 import type { Credentials } from "../shared/net/auth.ts";
 import type { NodeId } from "../shared/model/record.ts";
+import { ANOTHER_NODE, unreachedText } from "../shared/model/unreachable.ts";
 
 interface JoinOptions {
   /** Seeds, as `host:port`, in the order in which they are tried. At least one. */
@@ -21,6 +22,8 @@ interface JoinOptions {
   readonly knownLeader: () => string | undefined;
   readonly node: NodeId;
   readonly incarnation: string;
+  /** Undefined for a blank node. */
+  readonly cluster: string | undefined;
   /** The advertised address of this node. */
   readonly address: string;
   readonly weight: number | undefined;
@@ -81,7 +84,10 @@ function backoffMs(attempt: number): number {
 async function requestJoin(join: JoinOptions): Promise<void> {
   const { addresses, node, incarnation, address, weight, credentials, log, signal } = join;
   const options = { timeoutMs: CONNECT_TIMEOUT_MS, credentials, signal };
-  const session = await findCoordinator(addresses, (seed) => openSession(seed, options));
+  const session = await findCoordinator(
+    addresses,
+    async (seed) => await ofOwnCluster(await openSession(seed, options), join),
+  );
   const asked = session.address;
   const stop = (): void => session.abandon("the node stops");
   signal.addEventListener("abort", stop, { once: true });
@@ -98,6 +104,15 @@ async function requestJoin(join: JoinOptions): Promise<void> {
     signal.removeEventListener("abort", stop);
     await session.close();
   }
+}
+
+/** V9: a seed's name may lead to another cluster for a while. Then the next seed is asked. */
+async function ofOwnCluster(session: Session, { cluster }: JoinOptions): Promise<Session> {
+  const theirs = session.hello.cluster ?? cluster;
+  if (cluster === undefined || theirs === cluster) return session;
+  await session.close();
+  const advice = "it belongs to another cluster; check --join, --data-dir, and where that name leads";
+  throw new KvError("NODE_UNREACHABLE", unreachedText([{ address: session.address, ...ANOTHER_NODE }], advice));
 }
 
 /**
