@@ -113,6 +113,7 @@ function leadershipLines(answer: StatusAnswer, style: Style): readonly string[] 
   return [
     `Leader    ${leader}, epoch ${answer.epoch}`,
     `Standbys  ${answer.standbys.length === 0 ? "none" : answer.standbys.join(", ")}`,
+    ...(answer.standbyProblem === undefined ? [] : warningLines("", escaped(answer.standbyProblem), style)),
     `Voters    ${voterText(answer, style)}`,
     ...(lacksMajority(answer) && answer.nodes.every(({ unreachable }) => mayBeStopped(unreachable))
       ? [`          ${style.red("if they are lost for good, see ./runtime recover --help")}`]

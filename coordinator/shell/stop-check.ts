@@ -51,8 +51,8 @@ function checkCopies({ rf }: StatusAnswer): void {
   throw new KvError("NO_QUORUM", `with ${copies}, no node may stop; use three nodes and \`setreplica 3\``);
 }
 
-function missingStandby({ standbys: [address] }: StatusAnswer): string {
-  return address === undefined ? "there is no standby" : `standby ${address} does not answer`;
+function missingStandby({ standbys: [address], standbyProblem }: StatusAnswer): string {
+  return address === undefined ? (standbyProblem ?? "there is no standby") : `standby ${address} does not answer`;
 }
 
 function clusterObstacles(answer: StatusAnswer): string[] {

@@ -13,7 +13,7 @@ import { type ConnectionOptions, NdjsonConnection } from "./connection.ts";
 import type { InsideNetwork } from "./inside.ts";
 import { ndjsonParser } from "./ndjson-parser.ts";
 import { type Address, parseAddress } from "../model/address.ts";
-import { TOKEN_REFUSED, type Unreachable } from "../model/unreachable.ts";
+import { ANOTHER_NODE, TOKEN_REFUSED, type Unreachable } from "../model/unreachable.ts";
 import { dial, type Dialled, type Transport, watchFailure } from "./sockets.ts";
 
 export interface DialerOptions {
@@ -103,12 +103,16 @@ export class Dialer {
         const forOwner = stopRenewing ? messages.filter(({ id }) => id !== TOKEN_HELLO_ID) : messages;
         if (forOwner.length > 0 && connection.open) this.#handlers.lines(forOwner);
       },
-      badLine: () => connection.destroy(),
+      badLine: () => {
+        if (failure) failure = () => ANOTHER_NODE; // it is another program
+        connection.destroy();
+      },
       closed: () => {
         clearTimeout(timer);
         stopRenewing?.();
-        if (!this.#isStopped) this.#lost();
+        // First, so that the requests that are lost have their reason.
         if (!this.#isStopped && failure) this.#handlers.failed?.(failure());
+        if (!this.#isStopped) this.#lost();
       },
     });
     socket.once("connect", () => {

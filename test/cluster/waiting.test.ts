@@ -180,7 +180,7 @@ describe("single commands", () => {
     const address = `127.0.0.1:${await portOf(runtime(await serveArguments()))}`;
     const added = await runtime(["addnode", "A", String(port), "--connect", address]).ended;
     expect(added.code).toBe(3);
-    expect(added.stderr).toContain(`cannot reach a node at 127.0.0.1:${port} (refused)`);
+    expect(added.stderr).toContain(`cannot reach a node at 127.0.0.1:${port} (another node)`);
     const asked = await runtime(["get", "apple", "--connect", `127.0.0.1:${port}`]).ended;
     expect(asked.code).toBe(3);
     expect(asked.stderr).toContain("is it a Holdfast port?");

@@ -162,6 +162,18 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     expect(shown).toEqual(["node-1", "12.0 MiB of 159 MiB in use · 1,204 tombstones", "node-2", "1 tombstone"]);
   });
 
+  test("the banner says why a member is away or could not restart, and does not advise to start it", async () => {
+    const { nodes, ...status } = answers["status"]!({}) as { readonly nodes: readonly object[] };
+    const [first, ...others] = nodes;
+    const away = { ...first, state: "down", unreachable: "token", problem: "cannot reach it (token)" };
+    const secretProblems = [{ holder: "node node-2", problem: "key.pem" }];
+    answers["status"] = () => ({ ...status, secretProblems, nodes: [away, ...others] });
+    const page = await opened();
+    await page.getByText("node-1: cannot reach it (token). Secrets: node node-2 could not restart: key.pem.").waitFor();
+    expect(await page.locator("#banner").textContent()).not.toContain("Start");
+    expect(await page.locator('tr[data-node="node-1"] .state').textContent()).toContain("token");
+  });
+
   test("operations that wait say for how many others", async () => {
     const progress = { slotsMoved: 0, slotsTotal: 0, keysMoved: 0, elapsedMs: 0 };
     operations = ["moving", "queued", "queued"].map((phase, index) => {

@@ -262,6 +262,9 @@ export class Standby {
   /** Logs once why a leader has not answered, if the voters name it again. */
   #reportUnreached(address: string): void {
     const before = address === this.#lastLeader ? this.#unreached : undefined;
+    const { failure, isStranger } = this.#host.links.to(address);
+    // The first handshake may just be slow.
+    if (before && !failure && !isStranger) return;
     const logged =
       before && unreachedText([{ who: "the leader", address, ...this.#host.links.whyUnreachable(address) }]);
     if (logged !== undefined && logged !== before?.logged) this.#host.notice(logged);

@@ -62,7 +62,9 @@ export class ReachCheck {
     if (!state) return ["does not know the cluster yet"];
     const etcd = this.#host.readEtcd?.();
     const probes = [...this.#targets(state)].map(([address, target]) => run(this.#probe(state, address, target)));
-    const obstacles = (yield* wait(all(probes))).flatMap((unreached) => (unreached ? unreachedText([unreached]) : []));
+    const unreached = (yield* wait(all(probes))).filter((one) => one !== undefined);
+    const reasons = new Set(unreached.map(({ reason }) => reason));
+    const obstacles = [...reasons].map((reason) => unreachedText(unreached.filter((one) => one.reason === reason)));
     const read = etcd && (yield* wait(etcd));
     return read?.type === "silent" ? [...obstacles, `cannot use etcd: ${read.message}`] : obstacles;
   }

@@ -1,15 +1,23 @@
-// The advice after a failed TLS handshake.
+// The advice after a failed connection.
 import { once } from "node:events";
 import type { AddressInfo } from "node:net";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { shellOptions } from "../../../coordinator/cli/connect.ts";
 import { parseInvocation } from "../../../coordinator/cli/flags.ts";
 import { serve } from "../../../shared/net/sockets.ts";
+import { freePort } from "../../support/ports.ts";
 import { DAY_MS, materialFor, sign } from "../../support/dated-certificates.ts";
 
 const issuer = sign("authority");
 const good = sign("leaf", { issuer });
 const expired = sign("leaf", { issuer, expiresInMs: -DAY_MS });
+
+test("a cluster that HOLDFAST_CONNECT names, and that is down, gets no advice to run up", async () => {
+  vi.stubEnv("HOLDFAST_CONNECT", `127.0.0.1:${await freePort()}`);
+  onTestFinished(() => void vi.unstubAllEnvs());
+  const { flags } = parseInvocation(["status", "--cluster-file", "missing/cluster.json"]);
+  await expect(shellOptions(flags).connect()).rejects.toThrow("; start that cluster's coordinators and nodes");
+});
 
 test.each([
   ["an expired certificate", expired, good, /; renew its certificate/],

@@ -12,6 +12,7 @@ import {
 import { nodeDetailLines, ringLines, slowLines, statusLines } from "../../../coordinator/shell/render.ts";
 import { BANNER, commandHelpLines, helpLines, usageLine } from "../../../coordinator/shell/command.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
+import type { NodeStatus } from "../../../shared/protocol/client-messages.ts";
 import type { OperationStatus } from "../../../shared/protocol/rebalance-messages.ts";
 import { FakeCluster } from "./fake-cluster.ts";
 import { simulateSlots } from "../../simulation/mutants/switches.ts";
@@ -25,6 +26,28 @@ function clusterOf(nodes: number): FakeCluster {
   for (let index = 0; index < nodes; index++) cluster.addNode(`n${index + 1}`, `127.0.0.1:${5001 + index}`);
   return cluster;
 }
+
+describe("a node in status", () => {
+  const problem = `cannot reach node A at 127.0.0.1:5001 (token): ${"and so on ".repeat(8)}`;
+  const linesWith = (facts: Partial<NodeStatus>): readonly string[] => {
+    const cluster = new FakeCluster();
+    cluster.addNode("A", "127.0.0.1:5001", facts);
+    return statusLines(cluster.status(), PLAIN, () => "./runtime up");
+  };
+
+  test("one that is away has its reason within 80 columns, and the advice to start it only if that may help", () => {
+    const lines = linesWith({ state: "down", unreachable: "token", problem });
+    expect(lines.join("\n")).toContain("(token)");
+    expect(lines.filter((line) => line.length > 80 || line.includes("./runtime up"))).toEqual([]);
+    expect(linesWith({ state: "down", unreachable: "refused", problem }).join("\n")).toContain("./runtime up");
+  });
+
+  test("a table that is smaller than its keys says where the rest is", () => {
+    const hasNote = (bytes: number): boolean =>
+      linesWith({ bytes, tableBytes: 200, tableUsedBytes: 100 }).some((line) => line.includes("only in the log"));
+    expect([100, 101].map(hasNote)).toEqual([false, true]);
+  });
+});
 
 describe("ring", () => {
   test.each([3, 20])("with %i nodes each has a row, and no line is wider than the terminal", (nodes) => {

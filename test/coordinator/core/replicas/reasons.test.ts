@@ -75,6 +75,27 @@ test("a standby logs once that it cannot reach the leader", () => {
   expect(reasons()).toEqual([`cannot reach the leader at ${FIRST} (no answer)`]);
 });
 
+test("a standby logs nothing while its first connection to the leader is only slow", () => {
+  const { world, reasons } = threeNodes();
+  const connect = world.network.connect.bind(world.network);
+  world.network.connect = (from, address, side) =>
+    from.after(address === FIRST ? 2_000 : 0, () => connect(from, address, side));
+  world.startCoordinator(SECOND);
+  world.runFor(10_000);
+  expect(reasons()).toEqual([]);
+});
+
+test("status says why the leader cannot reach a standby that follows it", () => {
+  const { world } = threeNodes();
+  const correct = world.network.misroute(SECOND, A);
+  world.startCoordinator(SECOND);
+  world.runFor(5_000);
+  expect(world.ask({ op: "status" })["standbyProblem"]).toContain(`the standby at ${SECOND} (another node)`);
+  correct();
+  world.runFor(5_000);
+  expect(world.ask({ op: "status" })).not.toHaveProperty("standbyProblem");
+});
+
 test("a new leader does not count what it has heard as a standby", () => {
   const { world } = threeNodes();
   world.startCoordinator(SECOND);

@@ -41,6 +41,12 @@ test.each([
   expect(obstaclesAt(cluster, asked)).toEqual([]);
 });
 
+test("a standby names all nodes with the same reason in one obstacle", () => {
+  const cluster = withStandby();
+  for (const address of [B, C]) cluster.world.network.block(SECOND, address);
+  expect(obstaclesAt(cluster, SECOND)).toEqual([`cannot reach node B at ${B}, node C at ${C} (no answer)`]);
+});
+
 test("concurrent requests share their connections", () => {
   const cluster = withStandby();
   let hellos = 0;
@@ -51,10 +57,10 @@ test("concurrent requests share their connections", () => {
   expect(hellos).toBe(4);
 });
 
-test("an idle cluster of three nodes and a standby sends about 42 messages a second", () => {
+test("an idle cluster sends at most a tenth more than the 43.7 messages a second of 0.10.0", () => {
   const { world } = withStandby();
   world.runFor(60_000);
   const before = world.network.messages;
   world.runFor(600_000);
-  expect((world.network.messages - before) / 600).toBeLessThan(46);
+  expect((world.network.messages - before) / 600).toBeLessThan(1.1 * 43.7);
 });

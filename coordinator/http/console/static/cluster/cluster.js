@@ -117,7 +117,7 @@ function movedPart({ slotsMoved, slotsTotal }) {
 
 function showProblems(state) {
   const { nodes, underReplicatedSlots, rf, copies, voters, stateAt } = state;
-  const { clocks, balance, zoneProblem, certificateProblem, secretProblems = [], purgeProblem } = state;
+  const { clocks, balance, zoneProblem, certificateProblem, standbyProblem, secretProblems = [], purgeProblem } = state;
   const down = nodes.filter(({ state }) => state === "down");
   // Starting a node does not help with any other reason.
   const stopped = down.filter(({ unreachable = "refused" }) => ["refused", "no answer"].includes(unreachable));
@@ -133,6 +133,7 @@ function showProblems(state) {
       voters.length > 0 &&
       `Only ${voters.length - silent} of ${voters.length} voters answer.`,
     stateAt?.problem !== undefined && `Changes of the cluster must wait for etcd: ${stateAt.problem}.`,
+    standbyProblem !== undefined && `Standby: ${standbyProblem}.`,
     clocks !== undefined && `Clocks: ${clocks}.`,
     zoneProblem !== undefined && `Zones: ${zoneProblem}.`,
     balance !== undefined && `Balance: ${balance}.`,
