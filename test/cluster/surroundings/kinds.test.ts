@@ -10,8 +10,12 @@ const STALLS: Cause = { kind: "stalling leader", losesLead: false };
 const PROGRAMS: Readonly<Record<string, readonly Cause[]>> = {
   "two nodes with swapped names": [{ kind: "swapped names", member: "n2", other: "n3", restarts: true }],
   "a name in another cluster": [{ kind: "wrong name", member: "n1", pointsTo: "another cluster", restarts: true }],
+  "a name that is gone": [{ kind: "wrong name", member: "n3", pointsTo: "nowhere", restarts: false }],
   "a node with another CA": [{ kind: "another CA", member: "n2", restarts: true }],
+  "a certificate that expires": [{ kind: "expired certificate", member: "n1", restarts: false }],
+  "an unreadable key": [{ kind: "unreadable secret", member: "n1", file: "key.pem" }],
   "a standby with a wrong token": [{ kind: "wrong token", member: "c2", restarts: true }],
+  "a standby that is cut off from a voter": [{ kind: "cut path", member: "c2", other: "n3" }],
   "a dead node and a stalling leader": [STALLS, { kind: "dead node", member: "n3", by: "kill" }],
   "a moved node and a stalling leader": [STALLS, { kind: "moved node", member: "n1" }],
   "a full log pipe": [{ kind: "full log pipe", member: "c1" }],
