@@ -14,6 +14,8 @@ import { isNode, type Site } from "./site.ts";
 const SHORT_WAIT_SECONDS = 3;
 const DESTRUCTIVE_ADVICE =
   /.{0,100}(?:empty --data-dir|--force|--restored|--accept-old-data|\brm -|(?:holdfast|runtime) up\b).{0,100}/;
+/** The cluster cannot know whether a dead node has kept its disk. */
+const IF_LOST = /Only if that data is lost for good, [^:]*:(?:,? removenode \w+ --force)+/g;
 
 /** Beside `cannot reach … (reason)`: how a process reports its own connection or certificate. */
 const OWN_WORDS: Partial<Record<Reason, RegExp>> = {
@@ -32,7 +34,7 @@ export async function checkNaming(
     reasons.some((reason) => text.includes(`(${reason})`) || OWN_WORDS[reason]?.test(text) === true);
   const has = (member: Member, kind: Cause["kind"]): boolean =>
     causes.some((cause) => cause.kind === kind && membersOf(cause).includes(member));
-  // The leader does not know where these are, so only their own log can explain their absence.
+  // The leader may not know where these are. Then only their own log can explain their absence.
   const isUnknown = (member: Member): boolean => !isNode(member) || has(member, "moved node");
   const isMute = (member: Member): boolean => isUnknown(member) && has(member, "full log pipe") && reasons.length > 0;
   const expected = [...new Set(reasons)].join(" or ") || "there should be none";
@@ -41,17 +43,19 @@ export async function checkNaming(
     if (typeof status === "string")
       return assert(namesReason(status), `naming: status finds no leader, and names no reason (${expected})`);
     for (const member of MEMBERS.filter((each) => !isPresent(site, status, each) && !isMute(each))) {
-      const problem = status.nodes.find(({ id }) => id === member)?.problem ?? "";
-      const witness = isUnknown(member) ? "its log" : "status";
-      const isNamed = namesReason(problem) || (isUnknown(member) && namesReason(logSinceCauses(member)));
-      assert(isNamed, `naming: ${member} is away, and ${witness} names no reason (${expected})`);
+      const sentence = new RegExp(`cannot reach [^()"]*${site.addressOf(member)}[^()"]*\\([^()]*\\)`, "g");
+      const isShown = namesReason(JSON.stringify(status).match(sentence)?.join() ?? "");
+      const isNamed = isShown || (isUnknown(member) && namesReason(logSinceCauses(member)));
+      assert(isNamed, `naming: ${member} is away, and its reason is not named (${expected})`);
     }
   });
 }
 
 /** Naming: no cause loses data, so no advice may. */
-export function checkAdvice(output: string): void {
-  const [advice] = DESTRUCTIVE_ADVICE.exec(output) ?? [];
+export function checkAdvice(output: string, causes: readonly Cause[]): void {
+  const mayBeLost = causes.some(({ kind }) => kind === "dead node");
+  const unwrapped = output.replaceAll(/\n +/g, " ");
+  const [advice] = DESTRUCTIVE_ADVICE.exec(mayBeLost ? unwrapped.replaceAll(IF_LOST, "") : unwrapped) ?? [];
   assert(advice === undefined, `naming: this advice would destroy or abandon data: ${advice}`);
 }
 
