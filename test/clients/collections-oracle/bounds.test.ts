@@ -71,7 +71,8 @@ describe.skipIf(!HAS_PACKAGES).each(DIALECTS)("$library, $form", (dialect) => {
         assert.deepEqual(await countOf(newer, range), await countOf(older, range));
         const [ids, codes] = await answerOf(older, range);
         const staysText = before === "text" && ["lower", "upper", "date"].includes(after);
-        const isRefused = !staysText && ids.length > 0; // for its new type
+        const staysMilliseconds = before === "strictNumber" && after === "date";
+        const isRefused = !staysText && !staysMilliseconds && ids.length > 0; // for its new type
         assert.deepEqual(await answerOf(newer, range), [isRefused ? "refused" : ids, codes]);
       }
   });
