@@ -75,7 +75,7 @@ async function change(site: Site, cause: Cause, over: AbortSignal): Promise<Last
 
 /** A coordinator that finds no leader does not say that it listens, so this does not wait. */
 async function restart(site: Site, members: readonly Member[]): Promise<void> {
-  await inTime("a member does not stop", Promise.all(members.map((member) => site.stop(member))).then());
+  await inTime("a member does not stop", Promise.all(members.map((member) => site.stop(member))));
   const lengths = members.map((member) => site.logOf(member).text.length);
   for (const member of members) void site.start(member);
   for (const [index, member] of members.entries()) await untilLogged(site, member, /"listening"/, lengths[index]);
@@ -143,10 +143,7 @@ function stall(site: Site, losesLead: boolean, over: AbortSignal): Lasting {
     for (let ms = losesLead ? 2 * ELECTION_TIMEOUT_MS : STALL_MS; ; ms = STALL_MS) {
       await sleep(BETWEEN_STALLS_MS);
       if (hasEnded || over.aborted) return;
-      const { leader } = site;
-      site.signal(leader, "SIGSTOP");
-      await sleep(ms);
-      site.signal(leader, "SIGCONT");
+      await site.suspend(site.leader, ms);
     }
   };
   void repeat();

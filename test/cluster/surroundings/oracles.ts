@@ -54,7 +54,7 @@ export async function checkNaming(
 /** Naming: no cause loses data, so no advice may. */
 export function checkAdvice(output: string, causes: readonly Cause[]): void {
   const mayBeLost = causes.some(({ kind }) => kind === "dead node");
-  const unwrapped = output.replaceAll(/\n +/g, " ");
+  const unwrapped = output.replaceAll(/\s+/g, " ");
   const [advice] = DESTRUCTIVE_ADVICE.exec(mayBeLost ? unwrapped.replaceAll(IF_LOST, "") : unwrapped) ?? [];
   assert(advice === undefined, `naming: this advice would destroy or abandon data: ${advice}`);
 }

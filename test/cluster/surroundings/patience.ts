@@ -15,7 +15,7 @@ export async function eventually<Result>(check: () => Result | Promise<Result>):
 }
 
 /** For a step that would hang for ever if a process did. */
-export async function inTime(failure: string, step: Promise<void>): Promise<void> {
+export async function inTime(failure: string, step: Promise<unknown>): Promise<void> {
   const over = new AbortController();
   const late = sleep(WAIT_MS, undefined, { signal: over.signal }).then(() => Promise.reject(new Error(failure)));
   await Promise.race([step, late]).finally(() => over.abort());

@@ -5,6 +5,7 @@
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
 import { LogPipe } from "../../support/processes/log-pipe.ts";
 import { type Ended, killProcess, type NodeProcess, startProgram } from "../../support/processes/node-process.ts";
@@ -87,8 +88,12 @@ export class Site implements AsyncDisposable {
     if (running) await killProcess(running, signal);
   }
 
-  signal(server: Server, signal: NodeJS.Signals): void {
-    this.#running.get(server)?.child.kill(signal);
+  /** The process resumes afterwards, also if it was told to stop meanwhile. */
+  async suspend(server: Server, ms: number): Promise<void> {
+    const child = this.#running.get(server)?.child;
+    child?.kill("SIGSTOP");
+    await sleep(ms);
+    child?.kill("SIGCONT");
   }
 
   /** Replaces each file atomically. Deletes those that are empty. */
