@@ -130,19 +130,3 @@ export function sleep(timers: Timers, delayMs: number): Future<void> {
   timers.after(delayMs, () => result.resolve());
   return result;
 }
-
-/** Runs coroutines one at a time, in the order of their arrival. */
-export class Mutex {
-  #last = resolved<void>(undefined);
-
-  *run<T>(work: () => Coroutine<T>): Coroutine<T> {
-    const [before, done] = [this.#last, new Future<void>()];
-    this.#last = done;
-    yield* wait(before);
-    try {
-      return yield* work();
-    } finally {
-      done.resolve();
-    }
-  }
-}

@@ -11,7 +11,8 @@
 // Data would be safe even without this, because storage nodes refuse old epochs (N2).
 
 import { assertState, type ClusterState, type Voter } from "../../../shared/model/cluster-state.ts";
-import { type Coroutine, Mutex } from "../coroutine.ts";
+import type { Coroutine } from "../coroutine.ts";
+import { Permits } from "../permits.ts";
 import type { KvError } from "../../../shared/errors.ts";
 import { HEARTBEAT_MS } from "../../../shared/limits.ts";
 import type { Ballot, ClusterId, OwnerId } from "../../../shared/model/record.ts";
@@ -125,7 +126,7 @@ export class StateLog {
   readonly #accepted: (state: ClusterState) => void;
   #ballot: Ballot;
   #state: ClusterState;
-  readonly #changes = new Mutex();
+  readonly #changes = new Permits(1);
 
   /** @param accepted Called with every accepted state. */
   constructor(agreement: Agreement, leading: Leadership, won: AcceptedState, accepted: (state: ClusterState) => void) {

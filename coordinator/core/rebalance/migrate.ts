@@ -13,7 +13,8 @@
 // old members keep the slot. `cutOver` and `undo` release the held slots.
 
 import { assertState, type ClusterState, encodeState, sealQuorum } from "../../../shared/model/cluster-state.ts";
-import { all, type Coroutine, type Future, type Mutex, run, wait } from "../coroutine.ts";
+import { all, type Coroutine, type Future, run, wait } from "../coroutine.ts";
+import type { Permits } from "../permits.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { Epoch } from "../epoch.ts";
 import { checkKeptMembers, type CopyObserver, precopy, refreshChangedDigests } from "./precopy.ts";
@@ -68,7 +69,7 @@ export interface MigrationRequest {
   /** Dead nodes that the operator removes by force. Their copies are lost. */
   readonly givenUp: ReadonlySet<NodeId>;
   /** Concurrent migrations take turns in steps 2 to 5, or each would hold its slots longer. */
-  readonly cutovers: Mutex;
+  readonly cutovers: Permits;
 }
 
 export function* migrate(

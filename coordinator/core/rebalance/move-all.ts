@@ -2,7 +2,8 @@
 // progress. A batch that fails is undone, and the others continue.
 
 import type { NodeId } from "../../../shared/model/record.ts";
-import { type Coroutine, Future, Mutex, run, wait } from "../coroutine.ts";
+import { type Coroutine, Future, run, wait } from "../coroutine.ts";
+import { Permits } from "../permits.ts";
 import type { Epoch } from "../epoch.ts";
 import { nextIteration } from "../work.ts";
 import type { Batches } from "./batches.ts";
@@ -21,7 +22,7 @@ export interface MovingOperation {
 
 /** Returns when no batch runs any more: with the reason, if some slots have to be tried again. */
 export function* moveAll(epoch: Epoch, batches: Batches, operation: MovingOperation): Coroutine<string | undefined> {
-  const cutovers = new Mutex();
+  const cutovers = new Permits(1);
   let failure: string | undefined;
   let paused: string | undefined;
   let running = 0;

@@ -17,8 +17,9 @@ import { equal, type Version } from "../../../shared/model/record.ts";
 import * as field from "../../../shared/protocol/fields.ts";
 import type { RequestOf } from "../../../shared/protocol/operations.ts";
 import type { AppSize, UsageAnswer } from "../../../shared/protocol/usage-messages.ts";
-import { type Coroutine, Future, gather, run, wait } from "../coroutine.ts";
+import { type Coroutine, type Future, gather, run, wait } from "../coroutine.ts";
 import type { Epoch } from "../epoch.ts";
+import { Permits } from "../permits.ts";
 import type { Estimate, Measured } from "./estimate.ts";
 import { Measurement } from "./measurement.ts";
 
@@ -39,8 +40,7 @@ export interface CachedSizes {
 
 export class Sizes {
   readonly epoch: Epoch;
-  #running = 0;
-  readonly #waiting: Future<void>[] = [];
+  readonly #permits = new Permits(USAGES_MAX);
   #cached: ReadonlyMap<string, Measured> = new Map();
   #cachedAt: number | undefined;
   /** The cache has all writes up to this version. Undefined if it is incomplete. */
@@ -59,25 +59,12 @@ export class Sizes {
   /** @throws KvError at once, if the request is refused */
   usage(request: RequestOf<"usage">): Coroutine<Omit<UsageAnswer, "id"> | KvError> {
     if (request.prefix) field.keyIn(request.prefix, "prefix");
-    if (this.#waiting.length >= USAGES_WAITING_MAX) {
+    if (this.#permits.waiting >= USAGES_WAITING_MAX) {
       const text = `${USAGES_WAITING_MAX} measurements are waiting, which is the limit: try again in a moment`;
       throw new KvError("OVERLOADED", text);
     }
-    return this.#withPermit(this.#usage(request, this.epoch.timers.now));
-  }
-
-  *#withPermit<Result>(work: Coroutine<Result>): Coroutine<Result> {
-    if (this.#running < USAGES_MAX) this.#running++;
-    else {
-      const permit = new Future<void>();
-      this.#waiting.push(permit);
-      yield* wait(permit);
-    }
-    const result = yield* work;
-    const next = this.#waiting.shift();
-    if (next) next.resolve();
-    else this.#running--;
-    return result;
+    const { now } = this.epoch.timers;
+    return this.#permits.run(() => this.#usage(request, now));
   }
 
   *#usage(request: RequestOf<"usage">, arrivedAt: number): Coroutine<Omit<UsageAnswer, "id"> | KvError> {

@@ -14,7 +14,7 @@ import { CatchUp, type CatchUpHost, isInOneSlot, slotsOf } from "./catch-up.ts";
 import type { ChangeLines } from "./change-lines.ts";
 import type { Listings } from "./listings.ts";
 import { canReceive, type Outlet, type Range, sendTo, type Watcher } from "./outlet.ts";
-import { Permits } from "./permits.ts";
+import { Permits } from "../permits.ts";
 import { PrefixIndex } from "./prefix-index.ts";
 import { canResume } from "./timelines.ts";
 

@@ -1,5 +1,5 @@
 // A weighted FIFO semaphore for coroutines.
-import { type Coroutine, Future, wait } from "../coroutine.ts";
+import { type Coroutine, Future, wait } from "./coroutine.ts";
 
 interface Waiter {
   readonly count: number;
@@ -13,6 +13,21 @@ export class Permits {
 
   constructor(count: number) {
     this.#free = count;
+  }
+
+  /** How many coroutines wait. */
+  get waiting(): number {
+    return this.#waiters.length;
+  }
+
+  /** Runs the work with one permit. */
+  *run<T>(work: () => Coroutine<T>): Coroutine<T> {
+    yield* this.acquire(1);
+    try {
+      return yield* work();
+    } finally {
+      this.release(1);
+    }
   }
 
   /** Pair it with `release`. */
