@@ -55,7 +55,8 @@ export type AtomicMessage = WithoutId<RequestOf<"atomic">>;
 
 /**
  * What to do after a failed attempt. `find leader`: ask another coordinator. `retry`: costs one
- * retry from the budget if the attempt was refused. `times`: how often that was the answer.
+ * retry from the budget if the attempt was refused, unless it waits for a node. `times`: how often
+ * that was the answer.
  */
 export type Decision =
   | { readonly kind: "fail"; readonly error: KvError }
