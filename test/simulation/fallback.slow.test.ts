@@ -5,8 +5,8 @@ import { MOVE_BYTES_MAX, MOVE_KEYS_MAX } from "../../shared/limits.ts";
 import { SEED } from "../support/seed.ts";
 import { withClient } from "./scripts/client-library.ts";
 import { withDefaults } from "./scripts/failovers.ts";
-import { stateOfA, writeOnlyToB } from "./scripts/fallback.ts";
-import { A, B, C, KEY, ScriptedCluster, step } from "./scripts/script.ts";
+import { interruptDrop, ONE_SLOT_A_BATCH, stateOfA, writeOnlyToB } from "./scripts/fallback.ts";
+import { A, B, C, KEY, runScript, ScriptedCluster, step } from "./scripts/script.ts";
 import { sleep } from "./workloads/application.ts";
 import { Watchers } from "./workloads/watchers.ts";
 import type { Message } from "./world/world.ts";
@@ -174,6 +174,19 @@ test.each([
   expect(cluster.get(key)).toBe("v");
   world.startNode(A);
   world.runUntil(() => world.leader!.core!.state!.slots.every(({ members }) => members.length === 2));
+});
+
+test("a node that ends again after its drop was cancelled is dropped without a request, too", async () => {
+  const run = (cluster: ScriptedCluster): unknown => {
+    interruptDrop(cluster);
+    cluster.world.crashNode(A);
+    cluster.world.runFor(11_000);
+    const { slots, operations } = cluster.world.leader!.core!.state!;
+    return [slots.some(({ members }) => members.length === 2), operations];
+  };
+  const script = { members: 2, thresholds: ONE_SLOT_A_BATCH, run, withRule: [false, []], withoutRule: [true, []] };
+  expect(await runScript(script, SEED, [])).toEqual(script.withRule);
+  expect(await runScript(script, SEED, ["M11-absent"])).toEqual(script.withoutRule);
 });
 
 test("nodes shows a dropped node as up only when it has all its slots again, as a rolling restart needs", () => {

@@ -4,7 +4,7 @@
 //     That happens at once if B has ended, holds little data, and a client needs it (M11).
 //   - After 10 minutes (`--replace-after`) B is `replaced`: other nodes get copies of its slots. If
 //     a topology operation waits for B, that happens after 6 seconds.
-//   - When B is back, it gets its slots back.
+//   - When B is back, it gets its slots back. If it ends again first, it is dropped again.
 //
 // Each of these is a topology operation, so `ops` shows it, and the next leader continues it. The
 // times count only while this process runs: if it was suspended, the nodes were probably not down.
@@ -53,8 +53,8 @@ export class NodeReplacement {
   readonly #times = new Map<NodeId, NodeTimes>();
   /** Nodes with a request that is being considered, or that the voters have not accepted yet. */
   readonly #requested = new Set<NodeId>();
-  /** The handshake after which an early drop was last considered. */
-  readonly #neededAfter = new WeakMap<Peer, number>();
+  /** The latest end of each node that a request has met. */
+  readonly #ends = new WeakMap<Peer, End>();
 
   constructor(epoch: Epoch, topology: Topology, after: ReplacementTimes) {
     this.#epoch = epoch;
@@ -106,19 +106,34 @@ export class NodeReplacement {
     if (downMs >= awayAfterMs && now !== "replaced" && this.#topology.waitsFor(id)) return this.#request(replaced);
     if (replaceAfterMs > 0 && downMs >= replaceAfterMs && (now === "up" || now === "away"))
       return this.#requestMove(replaced, state);
-    if (downMs >= awayAfterMs && now === "up") this.#requestMove({ op: "replace", node: id, as: "away" }, state);
+    if (downMs >= awayAfterMs) this.#drop(member);
   }
 
-  /** M11: a client's request needs this node. Decides once for each end of its process. */
+  /** An absent member may still have slots: it came back during its drop, or during a refill. */
+  #drop(member: Member): void {
+    const { state, fallback } = this.#epoch;
+    const { id } = member;
+    if (this.#requested.has(id) || queued(state, id, "away", "replaced")) return;
+    if (member.state === "up" || (isAbsent(member) && fallback.isMissed(id)))
+      this.#requestMove({ op: "replace", node: id, as: "away" }, state);
+  }
+
+  /** M11: called for as long as a client's request needs this node. */
   #needed(peer: Peer | undefined): void {
-    if (!peer?.hasEnded || this.#neededAfter.get(peer) === peer.handshakes) return;
-    this.#neededAfter.set(peer, peer.handshakes);
+    if (!peer?.hasEnded) return;
+    const end = this.#ends.get(peer);
+    if (end?.handshakes !== peer.handshakes) this.#measure(peer);
+    else if (end.isCheap) this.#drop(peer.member);
+  }
+
+  #measure(peer: Peer): void {
+    const end: End = { handshakes: peer.handshakes, isCheap: false };
+    this.#ends.set(peer, end);
     peer.awaitedUntil = this.#epoch.timers.now + DEADLINE_MS_DEFAULT;
     run(isCheapToDrop(this.#epoch, peer)).whenDone((isCheap) => {
-      const { id, member, hasEnded } = peer;
-      if (!isCheap || !hasEnded || !this.#epoch.active()) peer.awaitedUntil = -Infinity;
-      else if (member.state === "up" && !this.#requested.has(id) && !queued(this.#epoch.state, id, "away", "replaced"))
-        this.#request({ op: "replace", node: id, as: "away" });
+      end.isCheap = isCheap;
+      if (!isCheap || !peer.hasEnded || !this.#epoch.active()) peer.awaitedUntil = -Infinity;
+      else this.#drop(peer.member);
     });
   }
 
@@ -134,7 +149,8 @@ export class NodeReplacement {
     this.#requested.add(change.node);
     run(inSlices(timers, movesForChange(preview(state, change), change))).whenDone(({ length }) => {
       this.#requested.delete(change.node);
-      if (peers.get(change.node)?.state(timers.now) !== "down") this.#times.delete(change.node);
+      const peer = peers.get(change.node);
+      if (!peer?.hasEnded && peer?.state(timers.now) !== "down") this.#times.delete(change.node);
       else if (length > 0 && active()) this.#request(change);
     });
   }
@@ -162,6 +178,14 @@ function* isCheapToDrop(epoch: Epoch, { id, link }: Peer): Coroutine<boolean> {
   const keys = sizes.reduce((sum, size) => sum + size.keys, 0);
   const bytes = sizes.reduce((sum, size) => sum + size.bytes, 0);
   return unknownSlots === 0 && keys <= MOVE_KEYS_MAX && bytes <= MOVE_BYTES_MAX;
+}
+
+/** An end of a node's process. */
+interface End {
+  /** Those before it. */
+  readonly handshakes: number;
+  /** False until it is measured. */
+  isCheap: boolean;
 }
 
 /** For how long a node has been down, or up, without a break. */

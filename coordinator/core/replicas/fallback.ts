@@ -29,6 +29,11 @@ export class Fallback {
     if (node !== undefined) this.onNeeded(node);
   }
 
+  /** Whether a slot would serve again without this node. */
+  isMissed(node: NodeId): boolean {
+    return this.#slots.some(({ slot }) => this.#missingIn(slot) === node);
+  }
+
   /** Adds `waitsFor` if one of these slots serves again once a node is back or dropped. */
   explain(error: KvError, slots: readonly number[]): KvError {
     if (!CODES.has(error.code)) return error;

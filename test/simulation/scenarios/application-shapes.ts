@@ -320,6 +320,34 @@ function invoicing(random: Random): Scenario {
   };
 }
 
+/** One of two copies ends and starts in any order, and nothing else fails (M11). */
+function relapsing(random: Random): Scenario {
+  const scenario = only(random, 1, {
+    does: "endsAndStarts",
+    clients: 1,
+    rounds: 2,
+    pauseMsMax: 500,
+    timeoutMs: 15_000,
+  });
+  return {
+    ...scenario,
+    clients: { ...scenario.clients, clients: 0 },
+    slots: 16,
+    nodes: pick(random, [2, 2, 3, 4]),
+    copies: 2,
+    zones: false,
+    holds: 0,
+    thresholds: {
+      [constantId("coordinator/core/rebalance/change.ts", "NONEMPTY_SLOTS_MAX")]: pick(random, [1, 1, 2, 512]),
+      // Too many keys for an early drop.
+      ...(chance(random, 0.3) && { [constantId("shared/limits.ts", "MOVE_KEYS_MAX")]: 2 }),
+    },
+    servedMin: SERVED_MIN,
+    quorumReaders: false,
+    pubsub: false,
+  };
+}
+
 /** Transactions compete for one counter. Half of the runs have no fault, and must be fair (T17). */
 function contending(random: Random): Scenario {
   const applications = {
@@ -375,6 +403,7 @@ export const APPLICATION_SHAPES = {
   collections,
   booking,
   invoicing,
+  relapsing,
   contending,
   viewing,
 } as const;

@@ -1,4 +1,6 @@
 // Scripted scenarios for the early drop of one of two copies (M11).
+import { constantId } from "../mutants/thresholds.ts";
+import type { Passing } from "../world/network.ts";
 import { A, B, KEY, type ScriptedCluster, type Scripts, step, writes } from "./script.ts";
 
 /** The put of "unconfirmed" reaches only B, and stays in doubt. */
@@ -10,6 +12,23 @@ export function writeOnlyToB(cluster: ScriptedCluster): void {
 
 export function stateOfA({ world }: ScriptedCluster): string | undefined {
   return world.leader?.core?.state?.members.find(({ id }) => id === "A")?.state;
+}
+
+export const ONE_SLOT_A_BATCH = { [constantId("coordinator/core/rebalance/change.ts", "NONEMPTY_SLOTS_MAX")]: 1 };
+
+/** A restarts during its early drop, which is cancelled. @returns a key that still has A */
+export function interruptDrop(cluster: ScriptedCluster): string {
+  const { world } = cluster;
+  const state = () => world.leader!.core!.state!;
+  for (const slot of state().slots.keys()) cluster.must({ op: "put", key: cluster.keyIn(slot), value: "old" });
+  const endDelay = cluster.delay(300, step("seal"));
+  world.crashNode(A);
+  cluster.send({ op: "get", key: KEY });
+  world.runUntil(() => stateOfA(cluster) === "away");
+  world.startNode(A);
+  world.runUntil(() => state().operations.length === 0);
+  endDelay();
+  return cluster.keyIn(state().slots.findIndex(({ members }) => members.length === 2));
 }
 
 export const FALLBACK_SCRIPTS: Scripts = {
@@ -42,6 +61,35 @@ export const FALLBACK_SCRIPTS: Scripts = {
     },
     withRule: "up",
     withoutRule: "away",
+  },
+
+  "M11-absent": {
+    members: 2,
+    thresholds: ONE_SLOT_A_BATCH,
+    run(cluster) {
+      const key = interruptDrop(cluster);
+      cluster.world.crashNode(A);
+      return cluster.get(key);
+    },
+    withRule: "old",
+    withoutRule: "NO_QUORUM",
+  },
+
+  // When the leader has measured A, it is still busy with the request for its return.
+  "M11-again": {
+    members: 2,
+    thresholds: ONE_SLOT_A_BATCH,
+    run(cluster) {
+      const key = interruptDrop(cluster);
+      const proposesReturn = ({ message }: Passing): boolean => String(message["state"]).includes('"as":"up"');
+      const endDelay = cluster.delay(500, proposesReturn);
+      cluster.runUntilSent(proposesReturn);
+      cluster.world.crashNode(A);
+      cluster.world.timers.after(100, endDelay);
+      return cluster.get(key);
+    },
+    withRule: "old",
+    withoutRule: "NO_QUORUM",
   },
 
   // B's disk is lost before A has been refilled.

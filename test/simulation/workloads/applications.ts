@@ -5,6 +5,7 @@ import { Bookings } from "./bookings.ts";
 import { BusyCounter } from "./busy-counter.ts";
 import { CollectionUsers } from "./collections/collections.ts";
 import { CutPipelines } from "./pipelines/cut-pipelines.ts";
+import { EndsAndStarts } from "./ends-and-starts.ts";
 import { ErasedStream } from "./erased-stream.ts";
 import { Invoices } from "./invoices.ts";
 import { LateWriters } from "./late-writers.ts";
@@ -43,6 +44,7 @@ const APPLICATIONS = {
   erases: ErasedStream,
   bookings: Bookings,
   invoices: Invoices,
+  endsAndStarts: EndsAndStarts,
   busyCounter: BusyCounter,
   liveQueries: LiveQueries,
   collections: CollectionUsers,
