@@ -29,14 +29,11 @@ export class TicketQueues<Claim extends Ticketed> {
     }
   }
 
-  /**
-   * An older claim of one of these keys. It is the nearest, so that the end of a claim wakes few.
-   */
-  before(keys: readonly string[], claim: Claim): Claim | undefined {
+  /** An older rival for one of these keys: the nearest, so that the end of a claim wakes few. */
+  before(keys: readonly string[], claim: Claim, isRival: (older: Claim, key: string) => boolean): Claim | undefined {
     for (const key of keys) {
-      const queue = this.#queues.get(key);
-      const older = queue ? countOlder(queue, claim) : 0;
-      if (older > 0) return queue?.[older - 1];
+      const queue = this.of(key);
+      for (let at = countOlder(queue, claim) - 1; at >= 0; at--) if (isRival(queue[at] as Claim, key)) return queue[at];
     }
     return undefined;
   }

@@ -20,10 +20,14 @@ import { TicketQueues } from "./ticket-queues.ts";
 const CLAIM_BYTES = 600;
 const KEY_BYTES = 200;
 
-/** Among claims, a partition such as `orders:ann~` stands for every range in it. */
+/** A claim is queued under names: its keys, and partitions such as `orders:ann~`. */
 interface Keys {
+  /** With the partitions that it has scanned. */
   readonly reads: readonly string[];
+  /** With the partitions of these keys. */
   readonly writes: readonly string[];
+  /** For each name in `writes`, the keys that it stands for. */
+  readonly written: ReadonlyMap<string, readonly string[]>;
   /** By partition, the bounds of its scans. Only a write between them is a rival's. */
   readonly starts: ReadonlyMap<string | undefined, string>;
   readonly ends: ReadonlyMap<string | undefined, string>;
@@ -48,7 +52,7 @@ interface Claim {
   timer?: Timer;
 }
 
-const NO_KEYS: Keys = { reads: [], writes: [], starts: new Map(), ends: new Map(), bytes: 0 };
+const NO_KEYS: Keys = { reads: [], writes: [], written: new Map(), starts: new Map(), ends: new Map(), bytes: 0 };
 
 export class Turns {
   readonly #timers: Timers;
@@ -104,12 +108,7 @@ export class Turns {
   }
 
   #isClaimed(key: string): boolean {
-    const partition = partitionOf(key);
-    const isScanned = ({ keys }: Claim): boolean => {
-      const [start = "", end] = [keys.starts.get(partition), keys.ends.get(partition)];
-      return compareKeys(start, key) <= 0 && (end === undefined || compareKeys(key, end) < 0);
-    };
-    return this.#readers.of(key).length > 0 || (partition !== undefined && this.#readers.of(partition).some(isScanned));
+    return withPartition(key).some((name) => this.#readers.of(name).some(({ keys }) => hasRead(keys, name, key)));
   }
 
   #checkCapacity(app: string | undefined, addedBytes: number): void {
@@ -144,9 +143,11 @@ export class Turns {
 
   /** Readers do not wait for each other. @returns whether an older claim conflicts with this one */
   #follow(claim: Claim): boolean {
-    const { reads, writes } = claim.keys;
+    const { keys } = claim;
     claim.blocker?.followers.delete(claim);
-    claim.blocker = this.#readers.before(writes, claim) ?? this.#writers.before(reads, claim);
+    claim.blocker =
+      this.#readers.before(keys.writes, claim, (older, name) => defeats(keys, older.keys, name)) ??
+      this.#writers.before(keys.reads, claim, (older, name) => defeats(older.keys, keys, name));
     claim.blocker?.followers.add(claim);
     return claim.blocker !== undefined;
   }
@@ -182,10 +183,34 @@ function keysOf({ prefix = "", reads = [], writes = [], starts = [], ends = [] }
   const byPartition = (names: readonly string[]): Keys["starts"] =>
     new Map(names.map((name) => [partitionOf(prefix + name), prefix + name]));
   const read = [...new Set(reads.map((name) => prefix + name))];
-  const written = [...new Set(writes.flatMap((name) => withPartition(prefix + name)))];
-  const names = [...read, ...written, ...[...starts, ...ends].map((name) => prefix + name)];
+  const written = new Map<string, string[]>();
+  for (const key of new Set(writes.map((name) => prefix + name)))
+    for (const name of withPartition(key)) {
+      const others = written.get(name);
+      if (others) others.push(key);
+      else written.set(name, [key]);
+    }
+  const names = [...read, ...written.keys(), ...[...starts, ...ends].map((name) => prefix + name)];
   const bytes = names.reduce((sum, key) => sum + KEY_BYTES + key.length, CLAIM_BYTES);
-  return { reads: read, writes: written, starts: byPartition(starts), ends: byPartition(ends), bytes };
+  return {
+    reads: read,
+    writes: [...written.keys()],
+    written,
+    starts: byPartition(starts),
+    ends: byPartition(ends),
+    bytes,
+  };
+}
+
+/** @param name One under which the first is queued as a writer, and the second as a reader. */
+function defeats(writer: Keys, reader: Keys, name: string): boolean {
+  return (writer.written.get(name) as readonly string[]).some((key) => hasRead(reader, name, key));
+}
+
+/** @param name The key or its partition, and one of the reader's. */
+function hasRead({ starts, ends }: Keys, name: string, key: string): boolean {
+  const [start = "", end] = [starts.get(name), ends.get(name)];
+  return compareKeys(start, key) <= 0 && (end === undefined || compareKeys(key, end) < 0);
 }
 
 /** A write defeats the readers of its key, and those of a range that has it. */

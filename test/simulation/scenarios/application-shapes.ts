@@ -362,6 +362,12 @@ function contending(random: Random): Scenario {
   return { ...scenario, faults: [], faultEveryMs: 0, zones: false, changes: 0, servedMin: SERVED_MIN };
 }
 
+/** Transactions compete in groups, which share a partition or their names. Nothing fails (T17). */
+function neighbouring(random: Random): Scenario {
+  const scenario = only(random, 1, { does: "neighbours", clients: 1, rounds: 1, pauseMsMax: 10, timeoutMs: 2_000 });
+  return { ...scenario, slots: 16, zones: false, holds: 0, servedMin: SERVED_MIN, quorumReaders: false, pubsub: false };
+}
+
 /**
  * Live queries read what other clients write, under the faults of `booking` (W16, W17). In a quarter
  * of the runs, the clocks are wrong, too.
@@ -405,5 +411,6 @@ export const APPLICATION_SHAPES = {
   invoicing,
   relapsing,
   contending,
+  neighbouring,
   viewing,
 } as const;

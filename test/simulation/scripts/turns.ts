@@ -128,6 +128,38 @@ export const TURN_SCRIPTS: Scripts = {
     withoutRule: [2, 2],
   },
 
+  // Each scans its own day and books there. The first has only an upper bound.
+  "T17-neighbour": {
+    run(cluster) {
+      const ask = connection(cluster);
+      const booking = (day: number, start: string): Message => ({
+        ...claim(day, "days~"),
+        writes: [`days~${day}:ann`],
+        starts: [start],
+        ends: [`days~${day + 1}`],
+      });
+      const answers = [booking(1, "days~"), booking(2, "days~2")].map(ask);
+      cluster.world.runFor(100);
+      return answers.map((answer) => answer()?.["isFirst"]);
+    },
+    withRule: [true, true],
+    withoutRule: [true, undefined],
+  },
+
+  "T17-tenant": {
+    run(cluster) {
+      const asks = ["blog", "shop"].map((app) => {
+        const ask = connection(cluster, cluster.must({ op: "addapp", app })["token"]);
+        return (turn: number) => ask(claim(turn, KEY, `${app}/`));
+      });
+      const answers = asks.flatMap((ask) => [ask(1), ask(2)]);
+      cluster.world.runFor(100);
+      return answers.filter((answer) => answer()?.["isFirst"]).length;
+    },
+    withRule: 2,
+    withoutRule: 1,
+  },
+
   "T17-messages": slowAgainstFast((tx, kv) => (tx.add(kv.stream("log"), {}), update()(tx, kv))),
 
   // Three claims are made in turn. The first one ends.

@@ -12,6 +12,7 @@ import { LateWriters } from "./late-writers.ts";
 import { libraryClient } from "./library-client.ts";
 import { LiveQueries } from "./live-queries/live-queries.ts";
 import { Locks } from "./locks.ts";
+import { Neighbours } from "./neighbours.ts";
 import { Pipelines } from "./pipelines/pipelines.ts";
 import { Process } from "../world/process.ts";
 import { chance } from "../world/random.ts";
@@ -45,6 +46,7 @@ const APPLICATIONS = {
   bookings: Bookings,
   invoices: Invoices,
   endsAndStarts: EndsAndStarts,
+  neighbours: Neighbours,
   busyCounter: BusyCounter,
   liveQueries: LiveQueries,
   collections: CollectionUsers,

@@ -14,19 +14,31 @@ export function libraryClient(world: World, process: Process, timeoutMs?: number
   return new KvClient(finderOf(world, process), { timeoutMs });
 }
 
+/** Resolves when it knows the prefix of its token. */
+export async function applicationClient(world: World, process: Process, token: string): Promise<KvClient> {
+  const finder = finderOf(world, process, {}, token);
+  await finder.wait({ deadlineAtMs: Infinity });
+  return new KvClient(finder, {});
+}
+
 /** In an embedded store, it acts as a guest: it shares the store, and cannot call the node. */
 export function guestClient(world: World, process: Process, timeoutMs?: number): KvClient {
   const store = { reach: async () => undefined, release: async () => {} };
   return new KvClient(finderOf(world, process, world.isEmbedded ? { store } : {}), { timeoutMs });
 }
 
-function finderOf(world: World, process: Process, own?: ConstructorParameters<typeof LeaderFinder>[3]): LeaderFinder {
+function finderOf(
+  world: World,
+  process: Process,
+  own?: ConstructorParameters<typeof LeaderFinder>[3],
+  token?: string,
+): LeaderFinder {
   process.start();
   const connect = async (address: string): Promise<SessionConnection> =>
     await connectTo(world.network, process, address);
   return new LeaderFinder(
     [...world.coordinators.keys()],
-    {},
+    token === undefined ? {} : { token },
     (address, options) => openSession(address, { ...options, connect }),
     own,
   );

@@ -10,9 +10,14 @@ import { Timers } from "../../../../shared/timers.ts";
 interface Claim {
   readonly reads: readonly string[];
   readonly writes: readonly string[];
+  /** The bounds of its range in `rows~`. */
+  readonly starts?: readonly string[];
+  readonly ends?: readonly string[];
+  readonly prefix?: string;
 }
 
-const KEYS = ["a", "b", "rows~1", "rows~2"];
+const KEYS = ["a", "b", "rows~1", "rows~2", "rows~3"];
+const PREFIXES = ["", "shop/"];
 
 /** The claim with the number n is on connection n. */
 function bench() {
@@ -37,13 +42,23 @@ function bench() {
   return { turns, firsts, claim, isRefused, lapseAll };
 }
 
-function defeats({ writes }: Pick<Claim, "writes">, { reads }: Claim): boolean {
-  return writes.some((key) => reads.some((read) => (read.endsWith("~") ? key.startsWith(read) : key === read)));
+function defeats({ writes, prefix }: Pick<Claim, "writes" | "prefix">, reader: Claim): boolean {
+  const { reads, starts: [start = "rows~"] = [], ends: [end = "rows~9"] = [] } = reader;
+  const isRead = (key: string): boolean =>
+    reads.includes(key) || (reads.includes("rows~") && start <= key && key < end);
+  return prefix === reader.prefix && writes.some(isRead);
 }
 
 test("a claim has its turn exactly when no older one conflicts with it", () => {
-  const keys = fc.record({ reads: fc.subarray([...KEYS, "rows~"]), writes: fc.subarray(KEYS) });
-  const step = fc.oneof(keys, fc.record({ ends: fc.nat(), isLost: fc.boolean() }));
+  const bound = fc.subarray(["rows~", "rows~1", "rows~2", "rows~3"], { maxLength: 1 });
+  const keys = fc.record({
+    reads: fc.subarray([...KEYS, "rows~"]),
+    writes: fc.subarray(KEYS),
+    starts: bound,
+    ends: bound,
+    prefix: fc.constantFrom(...PREFIXES),
+  });
+  const step = fc.oneof(keys, fc.record({ leaves: fc.nat(), isLost: fc.boolean() }));
   fc.assert(
     fc.property(fc.array(step, { maxLength: 40, size: "max" }), (steps) => {
       const { turns, firsts, claim, isRefused, lapseAll } = bench();
@@ -53,7 +68,7 @@ test("a claim has its turn exactly when no older one conflicts with it", () => {
           claims.set(number, next);
           claim(number, next);
         } else {
-          const ended = [...claims.keys()][next.ends % claims.size] ?? number;
+          const ended = [...claims.keys()][next.leaves % claims.size] ?? number;
           claims.delete(ended);
           if (next.isLost) turns.disconnected(ended);
           else claim(ended, {});
@@ -63,11 +78,12 @@ test("a claim has its turn exactly when no older one conflicts with it", () => {
           const waits = all.slice(0, at).some((older) => defeats(older, own) || defeats(own, older));
           assert.equal(firsts.has(client), !waits);
         }
-        for (const key of KEYS)
-          assert.equal(
-            isRefused(key),
-            all.some((one) => defeats({ writes: [key] }, one)),
-          );
+        for (const prefix of PREFIXES)
+          for (const key of KEYS)
+            assert.equal(
+              isRefused(prefix + key),
+              all.some((one) => defeats({ writes: [key], prefix }, one)),
+            );
       }
       lapseAll();
       assert.deepEqual(KEYS.filter(isRefused), []);

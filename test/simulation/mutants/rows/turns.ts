@@ -4,13 +4,19 @@ import type { Table } from "../row.ts";
 export const TURNS: Table = {
   "coordinator/core/transactions/turns.ts": [
     ["T17", "this.#bytes === 0", "true"],
-    ["T17-range", "this.#readers.of(partition).some(isScanned)", "false"],
-    ["T17-bounds", ".some(<<isScanned>>)", "() => true"],
+    ["T17-range", "return <<withPartition(key)>>.some", "[key]"],
+    ["T17-bounds", "hasRead(keys, name, key)", "true"],
+    ["T17-neighbour", "hasRead(reader, name, key)", "true"],
+    ["T17-tenant", "keysOf(<<request>>)", '({ ...request, prefix: "" })'],
     ["T17-order", "claim.blocker !== undefined", "false"],
     ["T17-retry", "firstEpoch !== undefined", "false"],
     ["T17-plain", "givesWay !== true", "false"],
-    ["T17-rival", "this.#readers.of(key).length > 0", "true"],
-    ["T17-readers", "this.#writers.before(reads, claim)", "this.#readers.before(reads, claim)"],
+    ["T17-rival", "this.#isClaimed(change.key)", "true"],
+    [
+      "T17-readers",
+      "claim.blocker?.followers.add(claim)",
+      "claim.blocker ??= this.#readers.before(keys.reads, claim, () => true);",
+    ],
     ["T17-lapse", "(claim, <<TURN_MS>>,", "20_000"],
     ["T17-frozen", "(claim, <<TURN_POLL_MS>>,", "20_000"],
     ["T17-prolonged", "this.#setKeys(claim, keys);", "this.#startTurn(claim);"],
