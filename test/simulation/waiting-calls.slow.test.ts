@@ -57,7 +57,8 @@ const CALLS: Record<string, (kv: KvClient, index: number) => Promise<unknown>> =
   puts: (kv, index) => kv.put(`key ${index}`, "new"),
   "increments of one key": (kv) => kv.increment("counter"),
   commits: (kv, index) => kv.atomic().put(`key ${index}`, "new").put(`other ${index}`, "new").commit(),
-  transactions: (kv, index) => kv.transaction(async (tx) => tx.put(`key ${index}`, `${await tx.get(`key ${index}`)}`)),
+  transactions: (kv, index) =>
+    kv.transaction(async (tx) => tx.put(`key ${index}`, (await tx.get(`key ${index}`))?.text() ?? "")),
   scans: (kv, index) => kv.scanPage({ prefix: `key ${index}` }),
 };
 

@@ -3,8 +3,8 @@
 // They share one poll: after each backoff, one of them is sent again as a probe, and the others
 // follow when it gets through. So the load on the leader does not grow with their number, and they
 // need no budget for retries.
-import { clearTimeout, setTimeout } from "../../../process/timers.ts";
-import { backoffMs, type Deadline, waitFor, type WaitResult } from "../../waits/deadline.ts";
+import { clearTimeout, setTimeout } from "../../process/timers.ts";
+import { backoffMs, type Deadline, waitFor, type WaitResult } from "./deadline.ts";
 
 export interface WaitingCall {
   /** False while it has to follow an earlier operation on its key. */
