@@ -1,4 +1,4 @@
-// The keys under the prefix of a scan, in those spans of it that a live query has read.
+// The keys under the prefix of a scan, in those spans of it that a live query has read (W16).
 import { KEY_BYTES_MAX } from "../../limits.ts";
 import { compareKeys, nextKey } from "../../model/record.ts";
 
