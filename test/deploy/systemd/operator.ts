@@ -76,7 +76,7 @@ export async function reboot(machine: Machine): Promise<void> {
 }
 
 export async function changeToken(): Promise<void> {
-  await locally(SECRETS, "openssl rand -hex 32 > new-token");
+  await locally(SECRETS, "(umask 077; openssl rand -hex 32 > new-token)");
   for (const machine of MACHINES) await copyTo(machine, path.join(SECRETS, "new-token"));
   for (const line of linesOf("old-token"))
     for (const machine of MACHINES) {
@@ -91,7 +91,7 @@ export async function changeToken(): Promise<void> {
 
 /** A folder of the rig stands in for NFS. */
 export async function mountBackups(): Promise<void> {
-  await on("db3", "echo /share/backups /mnt/holdfast none bind >> /etc/fstab; mount --mkdir /mnt/holdfast");
+  await on("db3", "echo /share/backups /mnt/holdfast none bind,nofail >> /etc/fstab; mount --mkdir /mnt/holdfast");
 }
 
 /** @returns the time of the last good backup in seconds, as Prometheus gets it, or NaN */
