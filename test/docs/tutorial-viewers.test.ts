@@ -4,7 +4,7 @@ import fs from "node:fs";
 import { createServer, get, type IncomingMessage, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import { compileFunction } from "node:vm";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import type { Transaction } from "../../shared/client/client.ts";
 import { kv, useStore } from "../shared/client/collections/users.ts";
 import { until } from "../support/polling.ts";
@@ -108,6 +108,19 @@ test("500 viewers share one query, and one that never reads delays no other, and
   await allShow([stalled], "alone");
   stalled.message.destroy();
   await until("the query has ended", () => seen.running === 0);
+});
+
+test("a viewer that has left before it is added, as during a login check, starts no query", async () => {
+  const server = createServer().listen(0, "127.0.0.1");
+  onTestFinished(() => void server.close());
+  await once(server, "listening");
+  const request = get({ host: "127.0.0.1", port: (server.address() as AddressInfo).port }).on("error", () => {});
+  const [, response] = (await once(server, "request")) as [IncomingMessage, ServerResponse];
+  request.destroy();
+  await once(response, "close");
+  const watch = vi.fn(() => []);
+  await addViewerOfTutorial()("/day", response, watch);
+  expect(watch).not.toHaveBeenCalled();
 });
 
 test("an error ends the responses of its page only, and the next viewer begins a new query", async () => {
