@@ -25,13 +25,13 @@ export class StopCheck {
   #steady: { readonly epoch: number; readonly sinceMs: number } | undefined;
 
   /**
-   * @param hasStandby Whether one of the answer's standbys has just confirmed its role.
+   * @param doubts For each of the answer's standbys, why it has not just confirmed its role.
    * @throws KvError if no wait can help
    */
-  judge(answer: StatusAnswer, hasStandby: boolean, nowMs: number): Verdict {
+  judge(answer: StatusAnswer, doubts: readonly (string | undefined)[], nowMs: number): Verdict {
     if (answer.role !== "leader") return this.blocked(["there is no leader"]);
     checkCopies(answer);
-    const obstacles = [...(hasStandby ? [] : [missingStandby(answer)]), ...clusterObstacles(answer)];
+    const obstacles = [...standbyObstacles(answer, doubts), ...clusterObstacles(answer)];
     if (obstacles.length > 0) return this.blocked(obstacles);
     if (this.#steady?.epoch !== answer.epoch) this.#steady = { epoch: answer.epoch, sinceMs: nowMs };
     const steadyMs = nowMs - this.#steady.sinceMs;
@@ -51,8 +51,8 @@ function checkCopies({ rf }: StatusAnswer): void {
   throw new KvError("NO_QUORUM", `with ${copies}, no node may stop; use three nodes and \`setreplica 3\``);
 }
 
-function missingStandby({ standbys: [address], standbyProblem }: StatusAnswer): string {
-  return address === undefined ? (standbyProblem ?? "there is no standby") : `standby ${address} does not answer`;
+function standbyObstacles({ standbyProblem }: StatusAnswer, doubts: readonly (string | undefined)[]): string[] {
+  return doubts.includes(undefined) ? [] : [doubts[0] ?? standbyProblem ?? "there is no standby"];
 }
 
 function clusterObstacles(answer: StatusAnswer): string[] {

@@ -66,10 +66,10 @@ async function poll(check: StopCheck, options: WaitOptions): Promise<Poll> {
     throw error;
   }
   const answeredAtMs = monotonicMs();
-  const confirmed = await Promise.all(answer.standbys.map((address) => standsBy(address, answer, connect)));
-  const verdict = check.judge(answer, confirmed.includes(true), answeredAtMs);
+  const doubts = await Promise.all(answer.standbys.map((address) => doubtOfStandby(address, answer, connect)));
+  const verdict = check.judge(answer, doubts, answeredAtMs);
   if (!verdict.mayStop) return verdict;
-  const standbys = answer.standbys.filter((_address, at) => confirmed[at]);
+  const standbys = answer.standbys.filter((_address, at) => doubts[at] === undefined);
   const found = await Promise.all([
     ...answer.nodes.map((node) => refusalOf(node, connect)),
     obstaclesOf("the leader", async () => await askToReach(await connection.open())),
@@ -110,13 +110,19 @@ async function refusalOf({ id, address }: NodeStatus, connect: WaitOptions["conn
   }
 }
 
-async function standsBy(address: string, { leader }: StatusAnswer, connect: WaitOptions["connect"]): Promise<boolean> {
+/** @returns undefined if it confirms its role */
+async function doubtOfStandby(
+  address: string,
+  { leader }: StatusAnswer,
+  connect: WaitOptions["connect"],
+): Promise<string | undefined> {
   try {
     await using session = await connect(address);
-    return session.hello.role === "standby" && session.hello.leader === leader?.address;
+    const follows = session.hello.role === "standby" && session.hello.leader === leader?.address;
+    return follows ? undefined : `standby ${address} does not follow this leader`;
   } catch (error) {
-    if (error instanceof KvError) return false;
-    throw error;
+    if (!(error instanceof KvError)) throw error;
+    return `standby ${address}${error.code === "UNAUTHORIZED" ? " refuses this token" : `: ${error.message}`}`;
   }
 }
 

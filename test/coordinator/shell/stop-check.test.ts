@@ -22,7 +22,7 @@ function withA(facts: Partial<NodeStatus>): StatusAnswer {
 /** The verdict after each answer. They are `STEADY_MS` apart. */
 function mayStop(...answers: StatusAnswer[]): boolean[] {
   const check = new StopCheck();
-  return answers.map((answer, index) => check.judge(answer, true, index * STEADY_MS).mayStop);
+  return answers.map((answer, index) => check.judge(answer, [undefined], index * STEADY_MS).mayStop);
 }
 
 test.each<[string, Partial<StatusAnswer>]>([
@@ -40,7 +40,7 @@ test.each<[string, Partial<StatusAnswer>]>([
   ["etcd is unavailable", { voters: [], stateAt: { place: "etcd", answers: false } }],
 ])("the wait begins again if %s", (obstacle, facts) => {
   const answer = { ...HEALTHY, ...facts };
-  expect(new StopCheck().judge(answer, true, 0).obstacles).toEqual([obstacle]);
+  expect(new StopCheck().judge(answer, [undefined], 0).obstacles).toEqual([obstacle]);
   expect(mayStop(HEALTHY, answer, HEALTHY, HEALTHY)).toEqual([false, false, false, true]);
 });
 
@@ -83,6 +83,10 @@ test("the command names a missing node beside the missing standby", async () => 
   expect(errors).toContain("after 1 s, there is no standby, and node A does not answer;");
 });
 
+function disposable(session: Session): Session {
+  return Object.assign(session, { [Symbol.asyncDispose]: () => session.close() });
+}
+
 /** Runs the wait on a healthy cluster, whose standby answers `reach` in this way. */
 async function waitWith(reach: () => Promise<object>): Promise<Printed> {
   const [cluster, standby] = [threeNodes(), new FakeCluster()];
@@ -93,7 +97,7 @@ async function waitWith(reach: () => Promise<object>): Promise<Printed> {
     if (address !== "127.0.0.1:7402") return cluster.session(address);
     const session = standby.session(address);
     Object.assign(session.hello, { role: "standby" });
-    return Object.assign(session, { [Symbol.asyncDispose]: () => session.close() });
+    return disposable(session);
   };
   return await runWords(["status", "--wait", "1"], { connect });
 }
@@ -101,6 +105,19 @@ async function waitWith(reach: () => Promise<object>): Promise<Printed> {
 test("a standby that cannot reach a node is an obstacle", async () => {
   const { errors } = await waitWith(() => Promise.resolve({ obstacles: ["cannot reach node A"] }));
   expect(errors).toContain("after 1 s, standby 127.0.0.1:7402 cannot reach node A; stop nothing");
+});
+
+test.each<[string, () => Promise<Session>]>([
+  [" refuses this token", () => Promise.reject(new KvError("UNAUTHORIZED", "wrong token"))],
+  [": another CA", () => Promise.reject(new KvError("NODE_UNREACHABLE", "another CA"))],
+  [" does not follow this leader", () => Promise.resolve(disposable(new FakeCluster().session()))],
+])("the wait says why it does not count a standby:%s", async (reason, connectToStandby) => {
+  const cluster = threeNodes();
+  cluster.status = () => HEALTHY;
+  const connect = async (address?: string): Promise<Session> =>
+    address === "127.0.0.1:7402" ? await connectToStandby() : cluster.session(address);
+  const { errors } = await runWords(["status", "--wait", "1"], { connect });
+  expect(errors).toContain(`after 1 s, standby 127.0.0.1:7402${reason}; stop nothing`);
 });
 
 test("a standby of 0.10.0, a certificate that expires soon, and nodes out of the shell's reach are none", async () => {
