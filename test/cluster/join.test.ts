@@ -120,6 +120,14 @@ test("a coordinator with --create makes a cluster only if all nodes are new, and
   expect((await (await serve()).ready).line).toMatch(/ role=leader$/);
 });
 
+test("a coordinator whose token a running node refuses is not told to start that node", async () => {
+  fs.writeFileSync(path.join(folder, "token"), "the-secret-of-this-cluster");
+  fs.writeFileSync(path.join(folder, "copy"), "the-secret-of-another-cluster");
+  const seed = await addressOf(node("A", "--token-file", "token"));
+  const words = await serveArguments("--create", "--join", seed, "--token-file", "copy");
+  expect((await startProgram("runtime", words, folder).ended).stderr).toMatch(/\. Correct that, then try again$/m);
+});
+
 test("N1, N7: --restored moves the data aside and starts empty, with the same id and a new incarnation", async () => {
   const coordinator = await addressOf(startProgram("runtime", await serveArguments(), folder));
   const first = node("A", "--join", coordinator);
