@@ -1,4 +1,4 @@
-// callNode returns the answer of another node, or why there is none. It never takes longer than its time limit.
+// callNode returns the answer of another node, or why there is none, within its time limit.
 import { afterEach, expect, test } from "vitest";
 import type { ConnectionHandlers, NdjsonConnection } from "../../shared/net/connection.ts";
 import { listen, type Listener } from "../../shared/net/listener.ts";
