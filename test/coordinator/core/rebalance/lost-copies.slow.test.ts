@@ -43,7 +43,8 @@ test("the leader restores every slot that has a majority, and the others when a 
   world.runUntil(() => liveCopies()[2] === 0 && state().operations.length === 0, 60_000);
   expect(liveCopies()[1]).toBe(single);
   const nodes = world.ask({ op: "nodes" })["nodes"] as Message[];
-  expect(nodes.filter(({ problem }) => LOST.test(String(problem))).map(({ id }) => id)).toEqual(["A"]);
+  const afterReason = (problem: unknown): string => String(problem).replace(/^cannot reach .*? --advertise\. /, "");
+  expect(nodes.filter(({ problem }) => LOST.test(afterReason(problem))).map(({ id }) => id)).toEqual(["A"]);
   world.startNode(at("B"));
   world.runUntil(() => liveCopies()[3] === 64 && state().operations.length === 0, 60_000);
   expect(readable()).toEqual(KEYS);
