@@ -24,6 +24,8 @@ interface Observed {
   unreachedMs: number;
   /** Whether it was called down, and has not been reached since. */
   isDown: boolean;
+  /** Whether it has answered by its own name since it was called down. */
+  isBack: boolean;
 }
 
 /** Watches one life of a coordinator. */
@@ -45,7 +47,13 @@ export class HonestyCheck {
     this.#epoch = core.epoch;
     this.#nodes = (core.state?.members ?? []).map(
       (member) =>
-        known.find((node) => isSame(node.member, member)) ?? { member, silentMs: 0, unreachedMs: 0, isDown: false },
+        known.find((node) => isSame(node.member, member)) ?? {
+          member,
+          silentMs: 0,
+          unreachedMs: 0,
+          isDown: false,
+          isBack: false,
+        },
     );
     for (const node of this.#nodes) {
       observe(node, event, ranMs);
@@ -61,18 +69,20 @@ export class HonestyCheck {
     assert(state !== "up" || node.silentMs <= suspectMs + 1, `V10: the silent node ${id} is not called up`);
     assert(state === "down" || node.unreachedMs <= downMs + MARGIN_MS, `V10: the dead node ${id} is called down`);
     assert(state === "down" || !node.isDown, `V10: node ${id} stays down without an answer`);
-    // A node that has just answered may be down until its handshake ends.
-    node.isDown = state === "down" && node.unreachedMs > 0;
+    // A node that answers may be down until its handshake ends, which may be by a timeout.
+    node.isBack &&= state === "down" && node.silentMs <= suspectMs;
+    node.isDown = state === "down" && node.unreachedMs > 0 && !node.isBack;
   }
 }
 
 function observe(node: Observed, event: CoordinatorEvent, ranMs: number): void {
-  const { address, incarnation } = node.member;
+  const { id, address, incarnation } = node.member;
   const line = event.type === "linkLine" ? event : undefined;
   const hasAnswered = line?.address === address;
   const isWitnessed = line?.line["reachable"] === true && line.line["incarnation"] === incarnation;
   node.silentMs = hasAnswered ? 0 : node.silentMs + ranMs;
   node.unreachedMs = hasAnswered || isWitnessed ? 0 : node.unreachedMs + ranMs;
+  if (hasAnswered && node.isDown && line.line["node"] === id) node.isBack = true;
   if (hasAnswered || isWitnessed) node.isDown = false;
 }
 
