@@ -9,7 +9,7 @@ import { isScraped } from "./scraping.ts";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 const SOURCES: Readonly<Record<Kind, readonly string[]>> = {
-  serve: ["coordinator/http/prometheus.ts", "shared/model/certificates.ts"],
+  serve: ["coordinator/http/prometheus.ts", "shared/model/certificates.ts", "shared/model/secret-problems.ts"],
   redis: ["coordinator/redis/metrics.ts"],
   node: ["storage-node/metrics.ts"],
   follow: [],
