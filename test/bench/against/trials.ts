@@ -110,6 +110,7 @@ const ALL: readonly Trial[] = [
   ...[1, 64].flatMap((inFlight) =>
     TRANSACTIONS.map((work) => keys(workload(`transactions, ${inFlight} at once: ${work}`, work, inFlight))),
   ),
+  ...[1, 64].map((inFlight) => embedded(keys(workload(`transactions, ${inFlight} at once`, "get and put", inFlight)))),
   busy("transactions on one key", "get and put", 100),
   busy("transactions on 50 keys", "get and put", 100, 50),
   busy("update of one record", "update", 4),
