@@ -1,7 +1,7 @@
 // A model of retries (C8): one key on three replicas. A client pipelines two writes, and retries
 // each until it has an answer. Another client writes once, reads repair the key, and leaders change.
 //
-// The search for a first attempt, the takeover and the updates are the real code. A turn is one
+// The search for a first attempt, the takeover and the updates are the real code. A batch is one
 // step, which reads any quorum and reaches any replicas. The table of outcomes has always forgotten
 // an operation, which is its worst case. No attempt arrives after a later one (C14).
 //
@@ -57,7 +57,7 @@ interface State {
 /** By their places in `State.replicas`. */
 type Replicas = readonly number[];
 
-/** What the network does to one turn. */
+/** What the network does to one batch. */
 interface Fate {
   readonly read: Replicas;
   /** None: all of them refuse the write. */
@@ -111,7 +111,7 @@ function next(scope: Scope, now: State, step: Step<State>): void {
   for (const name of NAMES.filter((one) => maySend(now, one))) {
     const request = { id: 0, key: KEY, ...scope[name] } as RequestOf<UpdateName>;
     act(`${name} is refused as OVERLOADED, and the answer is lost`, (state) => arrive(state, name));
-    for (const fate of fates) act(`${name}: ${JSON.stringify(fate)}`, (state) => turn(state, name, request, fate));
+    for (const fate of fates) act(`${name}: ${JSON.stringify(fate)}`, (state) => runBatch(state, name, request, fate));
   }
 }
 
@@ -153,7 +153,7 @@ function arrive(state: State, name: Name): void {
   call.status = "lost";
 }
 
-function turn(state: State, name: Name, request: RequestOf<UpdateName>, fate: Fate): void {
+function runBatch(state: State, name: Name, request: RequestOf<UpdateName>, fate: Fate): void {
   arrive(state, name);
   const isRetry = state.calls[name].retries > 0;
   const needed = request.consistency === "all" ? ALL.length : QUORUM;

@@ -1,4 +1,4 @@
-// Searches for the first attempts of the retries in one turn. The agreed value decides most of
+// Searches for the first attempts of the retries in one batch. The agreed value decides most of
 // them (C8). The others share one chain of receipts (C21).
 import { KvError } from "../../../shared/errors.ts";
 import { compare } from "../../../shared/model/record.ts";

@@ -1,6 +1,6 @@
 // Computes read-modify-write updates (conditional put and delete, expire, increment, append). Each
-// is a pure function from a key's current value to its new one. turn.ts calls it under the key's
-// lock, and writes the result.
+// is a pure function from a key's current value to its new one. key-batch.ts calls it under the
+// key's lock, and writes the result.
 //
 //   increment({ value: "41", … }, { by: "1" })   →   write "42", answer { value: "42", … }
 import { KvError } from "../../../shared/errors.ts";

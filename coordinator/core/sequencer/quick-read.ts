@@ -1,6 +1,6 @@
 // The fast path of a quorum read (Q1), like the client's in quorum-read.ts. One replica sends
 // the value, and the rest of a quorum sends only its version. If all versions match, that is the
-// answer. Otherwise the turn falls back to reading all replicas (turn.ts).
+// answer. Otherwise the batch falls back to reading all replicas (key-batch.ts).
 import type { OpResult, ReadOp, ReadResult } from "../../../shared/protocol/node-messages.ts";
 import { equal, type NodeId, type Stamp, type Version } from "../../../shared/model/record.ts";
 import type { OpListener } from "../replicas/link.ts";
@@ -20,7 +20,7 @@ export class QuickRead implements OpListener {
   #result: ReadResult | undefined;
   #isOver = false;
 
-  /** @param ended Called once, with undefined if the turn has to fall back */
+  /** @param ended Called once, with undefined if the batch has to fall back */
   constructor({ timers, replicas }: Epoch, slot: Slot, ended: (found: ReadResult | undefined) => void) {
     this.sentAt = Math.floor(timers.now);
     this.#replicas = replicas;

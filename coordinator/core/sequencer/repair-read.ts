@@ -1,10 +1,10 @@
 // Read repair: makes the replicas agree on the value of a key, deletes it if it has expired, and
-// returns it (C6, E3). It waits for its turn like a client's request.
+// returns it (C6, E3). It waits in the key's queue like a client's request.
 import { KvError } from "../../../shared/errors.ts";
 import { Future, resolved } from "../coroutine.ts";
 import type { Epoch } from "../epoch.ts";
 import { failed, type ReadOperation, type ReadOutcome } from "./operation.ts";
-import { KeyRequest } from "./turn.ts";
+import { KeyRequest } from "./key-batch.ts";
 
 export function repairRead(epoch: Epoch, operation: ReadOperation): Future<ReadOutcome> {
   // No lock is released and no deadline checked any more, so it would wait for ever.

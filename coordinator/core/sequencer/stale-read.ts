@@ -1,6 +1,6 @@
 // Serves a read at level `one` from the first replica that answers. It may be stale, so it waits
-// neither for its turn nor for a slot that is moving. But later writes of its connection wait for
-// it (C3).
+// neither in the key's queue nor for a slot that is moving. But later writes of its connection wait
+// for it (C3).
 import { run } from "../coroutine.ts";
 import { originOf } from "../../../shared/model/record.ts";
 import { isExpired } from "./apply-update.ts";

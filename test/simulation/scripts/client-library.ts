@@ -75,7 +75,7 @@ export const CLIENT_LIBRARY_SCRIPTS: Scripts = {
     withoutRule: "new",
   },
 
-  // A get shares its turn with the put behind it. The leader is deposed before it learns the
+  // A get shares its batch with the put behind it. The leader is deposed before it learns the
   // result.
   "C3-deposed": {
     thresholds: EVERY_KEY_BUSY,

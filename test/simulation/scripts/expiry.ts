@@ -140,7 +140,7 @@ export const EXPIRY_SCRIPTS: Scripts = {
     withoutRule: "11",
   },
 
-  // The expire and the increment wait for the put, and so they share a turn.
+  // The expire and the increment wait for the put, and so they share a batch.
   "E4-batch": {
     run(cluster) {
       cluster.delay(20, writes());

@@ -227,7 +227,7 @@ export const LEADER_SCRIPTS: Scripts = {
     withoutRule: "2",
   },
 
-  // Two increments share a turn, whose write is lost. The first one takes the counter to its bound.
+  // Two increments share a batch, whose write is lost. The first one takes the counter to its bound.
   U3: {
     run(cluster) {
       cluster.drop(writes({ value: "1" }));

@@ -1,5 +1,5 @@
 // Executes the reads and writes of one key, linearizably. The requests that are queued for a key
-// are batched into one turn, which has three steps:
+// form one batch, which has three steps:
 //
 //   read    the value that a quorum agrees on, if the first request depends on it (C5, C6)
 //   apply   all requests in memory, one after the other (key-state.ts)
@@ -50,14 +50,14 @@ export class KeyRequest implements KeyTask, Ticking {
   readonly operation: Operation;
   /** A read needs the lock only if it has to write: replicas disagree, or the value has expired. */
   needsLock: boolean;
-  /** Set when its turn has applied it. */
+  /** Set when its batch has applied it. */
   applied: Applied | undefined;
   readonly #epoch: Epoch;
   readonly #reply: Reply<never, never>;
   readonly #ended: ((operation: Operation, outcome: Outcome) => void) | undefined;
   #isAnswered = false;
   /** Undefined while it waits in the queue. */
-  #turn: Turn | undefined;
+  #keyBatch: KeyBatch | undefined;
 
   /**
    * @param reply For this kind of operation. Called once
@@ -81,7 +81,7 @@ export class KeyRequest implements KeyTask, Ticking {
   }
 
   /**
-   * Retries search for their first attempts, so they share a turn only with each other, and only
+   * Retries search for their first attempts, so they share a batch only with each other, and only
    * if their ids keep them in order (C21). A request that has to read every replica runs alone.
    */
   get batch(): KeyTask["batch"] {
@@ -92,7 +92,7 @@ export class KeyRequest implements KeyTask, Ticking {
   }
 
   get timing(): Timing | undefined {
-    return this.#turn;
+    return this.#keyBatch;
   }
 
   /** Joins the key's queue. */
@@ -110,15 +110,15 @@ export class KeyRequest implements KeyTask, Ticking {
 
   start(batch: readonly KeyTask[]): void {
     const requests = batch as readonly KeyRequest[]; // nothing else joins
-    const turn = new Turn(this.#epoch, requests);
-    for (const request of requests) request.#turn = turn;
-    turn.begin();
+    const keyBatch = new KeyBatch(this.#epoch, requests);
+    for (const request of requests) request.#keyBatch = keyBatch;
+    keyBatch.begin();
   }
 
-  /** It has to write after all, and gets another turn. */
+  /** It has to write after all, and joins another batch. */
   startAgain(): void {
     this.needsLock = true;
-    this.#turn = undefined;
+    this.#keyBatch = undefined;
   }
 
   answer(result: Outcome): void {
@@ -127,15 +127,15 @@ export class KeyRequest implements KeyTask, Ticking {
     const outcome =
       result.type === "error" ? failed(this.#epoch.fallback.explain(result.error, [this.operation.slot])) : result;
     // The callback is for this kind of operation, which its type cannot say.
-    this.#reply(outcome as never, this.operation as never, this.#turn ?? NEVER_SENT);
+    this.#reply(outcome as never, this.operation as never, this.#keyBatch ?? NEVER_SENT);
     this.#ended?.(this.operation, outcome);
   }
 
   tick(now: number): boolean {
     if (!this.#isAnswered) this.#reportNeed();
-    // One request ticks the turn for all.
-    if (this.#turn?.isFirst(this)) return this.#turn.tick(now);
-    if (this.#turn || this.#isAnswered) return !this.#isAnswered;
+    // One request ticks the batch for all.
+    if (this.#keyBatch?.isFirst(this)) return this.#keyBatch.tick(now);
+    if (this.#keyBatch || this.#isAnswered) return !this.#isAnswered;
     if (now < this.operation.deadline) return true;
     this.#epoch.queues.withdraw(this);
     this.answer(failed(neverBegan(this.#epoch.slot(this.operation.slot).held)));
@@ -143,18 +143,18 @@ export class KeyRequest implements KeyTask, Ticking {
   }
 
   interrupt(slots: ReadonlySet<number>): void {
-    if (slots.has(this.operation.slot)) this.#turn?.interrupt();
+    if (slots.has(this.operation.slot)) this.#keyBatch?.interrupt();
   }
 
-  /** Also stops the turn. It may have released the key and still wait for the last replica. */
+  /** Also stops the batch. It may have released the key and still wait for the last replica. */
   abandon(reason: EndReason): void {
     // C3: also for a read. NOT_LEADER would tell its client that no later write had an effect.
-    this.answer(failed(reason(this.#turn?.hasSent === true)));
-    this.#turn?.stop();
+    this.answer(failed(reason(this.#keyBatch?.hasSent === true)));
+    this.#keyBatch?.stop();
   }
 }
 
-class Turn implements ReplicationListener, Timing {
+class KeyBatch implements ReplicationListener, Timing {
   readonly #epoch: Epoch;
   readonly #slot: Slot;
   readonly #requests: readonly KeyRequest[];
@@ -169,7 +169,7 @@ class Turn implements ReplicationListener, Timing {
   #foundOrigin: Version | undefined;
   /** Undefined until the result is sent. */
   #replication: Replication | undefined;
-  /** Whether the next turn may begin. Some requests may still wait for the last replica. */
+  /** Whether the next batch may begin. Some requests may still wait for the last replica. */
   #isOver = false;
   /** When the first write with `report` had enough acknowledgements. */
   #reportSince: number | undefined;
@@ -227,7 +227,7 @@ class Turn implements ReplicationListener, Timing {
 
   /**
    * Sends the result if it does not depend on the value, or if this leader knows the value (C7).
-   * @returns false if the turn has to read the value
+   * @returns false if the batch has to read the value
    */
   #sendAtOnce(): boolean {
     const { readCache } = this.#epoch;
@@ -310,7 +310,7 @@ class Turn implements ReplicationListener, Timing {
     );
   }
 
-  /** Returns what a quorum holds (C6). If the replicas disagree, the requests get another turn. */
+  /** Returns what a quorum holds (C6). If the replicas disagree, the requests run again. */
   *#read(io: ReplicaIo, next: Operation): Coroutine<ReadResult | KvError | undefined> {
     const { clientHasCapacity } = this.#epoch;
     const { members, quorum } = this.#slot;
@@ -326,7 +326,7 @@ class Turn implements ReplicationListener, Timing {
     return undefined;
   }
 
-  /** Its requests have to write after all: they get the next turn, with the lock of the key. */
+  /** Its requests have to write after all: they form the next batch, with the lock of the key. */
   #takeLock(): void {
     this.#isOver = true;
     const open = this.#requests.filter(isOpen);
@@ -334,7 +334,7 @@ class Turn implements ReplicationListener, Timing {
     this.#epoch.queues.release(this.#first.key, this.#requests, open);
   }
 
-  /** Makes a quorum agree on the value. Returns nothing if the turn has already ended. */
+  /** Makes a quorum agree on the value. Returns nothing if the batch has already ended. */
   *#agree(io: ReplicaIo, next: Operation): Coroutine<ReadResult | KvError | undefined> {
     const { readCache } = this.#epoch;
     const hasCapacity = (): boolean =>
@@ -528,7 +528,7 @@ class Turn implements ReplicationListener, Timing {
     this.#replication?.stop();
   }
 
-  /** The next turn may begin. */
+  /** The next batch may begin. */
   #end(): void {
     if (this.#isOver) return;
     this.#isOver = true;

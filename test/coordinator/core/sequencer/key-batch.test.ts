@@ -1,4 +1,4 @@
-// The requests that wait for a key are batched into one turn, and requests keep their order.
+// The requests that wait for a key form one batch, and requests keep their order.
 import { expect, test } from "vitest";
 import { KvError } from "../../../../shared/errors.ts";
 import type { NodeId } from "../../../../shared/model/record.ts";
