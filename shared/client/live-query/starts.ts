@@ -5,7 +5,7 @@
 // period begins with a run, so a query without competitors waits for no timer.
 import { monotonicMs } from "../../process/clock.ts";
 import { nextIteration, sleep } from "../../process/timers.ts";
-import { inQueue } from "../collections/store/turns.ts";
+import { inQueue } from "../requests/queues/limiter.ts";
 import type { Deadline } from "../waits/deadline.ts";
 
 const STARTS = { name: "starts of runs", runningMax: 1 };

@@ -5,7 +5,7 @@
 
 import type { FastifyRequest } from "fastify";
 import type { KvClient } from "../../../../shared/client/client.ts";
-import { Turns } from "../../../../shared/client/collections/store/turns.ts";
+import { Limiter } from "../../../../shared/client/requests/queues/limiter.ts";
 import type { CommitOptions } from "../../../../shared/client/values/options.ts";
 import { KvError } from "../../../../shared/errors.ts";
 import { KEY_BYTES_MAX } from "../../../../shared/limits.ts";
@@ -81,12 +81,12 @@ function searchRoute(backend: Backend): RecordRoute {
   };
 }
 
-function untilAborted({ signal }: CommitOptions): Parameters<Turns["run"]>[0] {
+function untilAborted({ signal }: CommitOptions): Parameters<Limiter["run"]>[0] {
   return { deadlineAtMs: Infinity, outageMs: Infinity, signal };
 }
 
 function tenantsRoute(): RecordRoute {
-  const turns = new Turns(CONCURRENT_PAGES_MAX);
+  const limiter = new Limiter(CONCURRENT_PAGES_MAX);
   return {
     method: "GET",
     path: "/console/tenants",
@@ -96,13 +96,13 @@ function tenantsRoute(): RecordRoute {
     handle: async ({ query }, kv, limits) => {
       const { collection = "" } = query as { readonly collection?: string };
       const { offeredTenants } = await import("./tenants.ts");
-      return await turns.run(untilAborted(limits), () => offeredTenants(kv, collection, limits));
+      return await limiter.run(untilAborted(limits), () => offeredTenants(kv, collection, limits));
     },
   };
 }
 
 function pageRoute(): RecordRoute {
-  const turns = new Turns(CONCURRENT_PAGES_MAX);
+  const limiter = new Limiter(CONCURRENT_PAGES_MAX);
   return {
     method: "GET",
     path: "/console/records",
@@ -111,7 +111,7 @@ function pageRoute(): RecordRoute {
     query: PAGE_QUERY,
     handle: async ({ query }, kv, limits) => {
       const { readPage } = await import("./rows.ts");
-      return await turns.run(untilAborted(limits), () => readPage(kv, query as PageQuery, limits));
+      return await limiter.run(untilAborted(limits), () => readPage(kv, query as PageQuery, limits));
     },
   };
 }

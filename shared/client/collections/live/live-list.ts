@@ -21,7 +21,7 @@ import { type DecodedPage, type PageOptions, readPage, recordsOf } from "../quer
 import type { Queries, Query } from "../queries/queries.ts";
 import { prefixOf } from "../queries/ranges.ts";
 import type { Store } from "../store/store.ts";
-import { inQueue } from "../store/turns.ts";
+import { inQueue } from "../../requests/queues/limiter.ts";
 import { SharedFeed, type Subscriber } from "./shared-feed.ts";
 import { subjectOfRecord, subjectsOfQuery } from "./subjects.ts";
 
@@ -143,7 +143,7 @@ class LiveList implements Subscriber {
       });
       if (result !== "done") break;
     }
-    return await this.#readInTurn(FIRST_PAGES, timeoutMs ?? internals.timeoutMs);
+    return await this.#readInQueue(FIRST_PAGES, timeoutMs ?? internals.timeoutMs);
   }
 
   async #laterPage(): Promise<RecordPage<Fields> | undefined> {
@@ -155,7 +155,7 @@ class LiveList implements Subscriber {
       }
       await pause(this.#untilClosed, this.#nextReadAtMs - monotonicMs());
       try {
-        const page = await this.#readInTurn(LATER_PAGES, Infinity);
+        const page = await this.#readInQueue(LATER_PAGES, Infinity);
         if (page) return page;
       } catch (error) {
         if (!isRetryable(error) || isFinal(error)) throw error;
@@ -171,7 +171,7 @@ class LiveList implements Subscriber {
     return undefined;
   }
 
-  #readInTurn(queue: typeof FIRST_PAGES, outageMs: number): Promise<RecordPage<Fields> | undefined> {
+  #readInQueue(queue: typeof FIRST_PAGES, outageMs: number): Promise<RecordPage<Fields> | undefined> {
     return inQueue(this.#store.internals.finder, queue, { ...this.#untilClosed, outageMs }, () =>
       this.#tenantFeed.logging((changed) => this.#read(changed)),
     );

@@ -1,8 +1,9 @@
 // Group commit for the writes that wait for one record, so that not each waits for a disk (I12).
 //
-// Every write keeps its place in the record's queue. When its turn comes, it also runs those that
-// follow it, in order and in its own transaction, where each sees the earlier ones. At their turns,
-// they only return their results. A write that throws has buffered nothing, so it fails alone.
+// Every write keeps its place in the record's queue. At the head, it also runs those that follow
+// it, in order and in its own transaction, where each sees the earlier ones. When those reach the
+// head, they only return their results. A write that throws has buffered nothing, so it fails
+// alone.
 import { AsyncResource } from "node:async_hooks";
 import { allSettled } from "../../../all-settled.ts";
 import { KvError } from "../../../errors.ts";
@@ -73,7 +74,7 @@ export class QueuedWrite<Result> {
     this.haste.interrupt?.();
   }
 
-  /** Call it at the write's turn. */
+  /** Call it when the write is at the head of its queue. */
   async run(transact: Transact): Promise<Result> {
     if (this.#outcome) return this.#result(this.#outcome);
     let outcomes = new Map<QueuedWrite<unknown>, Outcome>();

@@ -30,7 +30,7 @@ export async function upsert(
   const values = Object.fromEntries(
     index.by.map((field) => [field.field, insertedValue(schema, insertion, field, where[field.field])]),
   );
-  // The record is not known yet, so the calls for one value take turns.
+  // The record is not known yet, so the calls for one value are queued.
   const key = `${query.scope}${index.name}.${index.by.map((one) => encodeValue(values[one.field], one)).join("")}`;
   let { at } = insertion;
   try {

@@ -1,8 +1,8 @@
-// Many concurrent writes of one process, and the writes that wait for their turn.
+// Many concurrent writes of one process, and the writes that wait in a limiter.
 import { getEventListeners, once } from "node:events";
 import { describe, expect, test, vi } from "vitest";
 import { open } from "../../../../coordinator/embedded/embedded.ts";
-import { Turns } from "../../../../shared/client/collections/store/turns.ts";
+import { Limiter } from "../../../../shared/client/requests/queues/limiter.ts";
 import { collected } from "../../../support/collect-garbage.ts";
 import { LONG } from "../../../support/long.ts";
 import { PATIENT } from "../../../support/patient.ts";
@@ -32,12 +32,12 @@ test("updates of one record through any collection object run once each, in orde
 
 test("a collection keeps nothing of a record whose writes have ended", async () => {
   const users = await prepared({});
-  const spy = vi.spyOn(Turns.prototype, "isIdle", "get");
+  const spy = vi.spyOn(Limiter.prototype, "isIdle", "get");
   await Promise.allSettled(["a", "a", "b"].map((id) => users.insert({ id })));
-  const turns = spy.mock.contexts.map((one) => new WeakRef(one as object));
+  const limiters = spy.mock.contexts.map((one) => new WeakRef(one as object));
   spy.mockRestore();
-  await collected(() => turns.every((one) => one.deref() === undefined));
-  expect(turns.length).toBeGreaterThanOrEqual(3);
+  await collected(() => limiters.every((one) => one.deref() === undefined));
+  expect(limiters.length).toBeGreaterThanOrEqual(3);
   expect(await users.get("a")).toEqual({ id: "a" });
 });
 

@@ -1,10 +1,10 @@
-// Writes that wait for their turn through a stall or an outage, on virtual time.
+// Writes that wait in a limiter through a stall or an outage, on virtual time.
 import { performance } from "node:perf_hooks";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { Turns } from "../../../../shared/client/collections/store/turns.ts";
-import { type ErrorCode, KvError } from "../../../../shared/errors.ts";
-import { sleep } from "../../../../shared/process/timers.ts";
-import { followFakeTime } from "../../../support/fake-time.ts";
+import { Limiter } from "../../../../../shared/client/requests/queues/limiter.ts";
+import { type ErrorCode, KvError } from "../../../../../shared/errors.ts";
+import { sleep } from "../../../../../shared/process/timers.ts";
+import { followFakeTime } from "../../../../support/fake-time.ts";
 
 type Write = readonly [takesMs: number, failsWith?: ErrorCode];
 
@@ -22,32 +22,32 @@ test.each<[string, Write[], string]>([
   vi.useFakeTimers({ now: 0 });
   vi.spyOn(performance, "now").mockImplementation(() => Date.now());
   onTestFinished(() => void vi.useRealTimers().restoreAllMocks());
-  const turns = new Turns(1);
+  const limiter = new Limiter(1);
   const run = async (all: readonly Write[]): Promise<string> => {
     const ends = all.map(async ([takesMs, code]) => {
       const write = (): Promise<string> =>
         sleep(takesMs).then(() => (code ? Promise.reject(new KvError(code, "")) : "ok"));
-      return `${await turns.run(PATIENCE, write).catch((error: unknown) => (error as KvError).code)} ${Date.now()}`;
+      return `${await limiter.run(PATIENCE, write).catch((error: unknown) => (error as KvError).code)} ${Date.now()}`;
     });
     await vi.runAllTimersAsync();
     return (await Promise.all(ends)).join(", ");
   };
-  expect([await run(writes), turns.isIdle]).toEqual([expected, true]);
+  expect([await run(writes), limiter.isIdle]).toEqual([expected, true]);
   expect(await run([[1, "LOST"], [1]])).toContain("ok");
 });
 
 test("a write of an unprepared declaration is no outage for the writes behind it", async () => {
-  const turns = new Turns(1);
+  const limiter = new Limiter(1);
   const patience = { deadlineAtMs: Infinity, signal: undefined, outageMs: 0 };
-  const refused = turns.run(patience, () => Promise.reject(new KvError("NOT_READY", "call prepare")));
-  const results = await Promise.allSettled([refused, turns.run(patience, () => Promise.resolve())]);
+  const refused = limiter.run(patience, () => Promise.reject(new KvError("NOT_READY", "call prepare")));
+  const results = await Promise.allSettled([refused, limiter.run(patience, () => Promise.resolve())]);
   expect(results.map(({ status }) => status)).toEqual(["rejected", "fulfilled"]);
 });
 
 test("a write that is not sent has failed, also behind one whose read has timed out", async () => {
-  const turns = new Turns(1);
+  const limiter = new Limiter(1);
   const patience = { deadlineAtMs: Infinity, outageMs: 0 };
   const timeOut = (): Promise<void> => Promise.reject(new KvError("TIMEOUT", "no answer", { outcome: "failed" }));
-  const [, unsent] = await Promise.allSettled([turns.run(patience, timeOut), turns.run(patience, timeOut)]);
+  const [, unsent] = await Promise.allSettled([limiter.run(patience, timeOut), limiter.run(patience, timeOut)]);
   expect(unsent).toMatchObject({ reason: { code: "OVERLOADED", outcome: "failed" } });
 });

@@ -7,7 +7,7 @@ import { ERRORS, KvError } from "../../../errors.ts";
 import { monotonicMs } from "../../../process/clock.ts";
 import { SetQueue } from "../../../set-queue.ts";
 import { type Deadline, waitFor } from "../../waits/deadline.ts";
-import { isTransient } from "../../requests/retries/retry-transient.ts";
+import { isTransient } from "../retries/retry-transient.ts";
 
 export interface Patience extends Deadline {
   /** For how long of its wait the writes before it may all fail. */
@@ -15,7 +15,7 @@ export interface Patience extends Deadline {
 }
 
 /** By connection, because an application may call `prefix` and `collection` for each request. */
-const QUEUES = new WeakMap<object, Map<string, Turns>>();
+const QUEUES = new WeakMap<object, Map<string, Limiter>>();
 
 /** Runs a write in a named queue, which only exists while it has writes. */
 export async function inQueue<Result>(
@@ -24,17 +24,17 @@ export async function inQueue<Result>(
   patience: Patience,
   write: () => Promise<Result>,
 ): Promise<Result> {
-  const queues = QUEUES.get(connection) ?? new Map<string, Turns>();
-  const turns = queues.get(name) ?? new Turns(runningMax);
-  QUEUES.set(connection, queues.set(name, turns));
+  const queues = QUEUES.get(connection) ?? new Map<string, Limiter>();
+  const limiter = queues.get(name) ?? new Limiter(runningMax);
+  QUEUES.set(connection, queues.set(name, limiter));
   try {
-    return await turns.run(patience, write);
+    return await limiter.run(patience, write);
   } finally {
     if (queues.get(name)?.isIdle) queues.delete(name);
   }
 }
 
-export class Turns {
+export class Limiter {
   readonly #runningMax: number;
   readonly #waiting = new SetQueue<() => void>();
   #running = 0;
