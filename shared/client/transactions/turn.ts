@@ -23,19 +23,19 @@ const LOSSES_IN_TURN_MAX = 2;
 /** Registered, because an adapter and its client may come from two copies of the library. */
 export const TAKES_NO_TURNS = Symbol.for("holdfast.takesNoTurns");
 
-/** The option that has its `Haste`. */
-export const HASTE = Symbol("haste");
+/** The option that has its `WriteBacklog`. */
+export const BACKLOG = Symbol("backlog");
 
-/** Shared by transactions that run one after the other, so that each delays those behind it. */
-export interface Haste {
-  /** How many of those behind it have waited for half of their `timeoutMs`. */
-  overdue: number;
-  /** Ends the wait of the one that runs. */
-  interrupt?: () => void;
+/** The writes to one record that this client has queued behind its running transaction. */
+export interface WriteBacklog {
+  /** How many of them have waited for half of their `timeoutMs`. */
+  overdueWrites: number;
+  /** Ends the running transaction's wait for its turn. */
+  stopWaiting?: () => void;
 }
 
 export interface TurnOptions extends CommitOptions {
-  readonly [HASTE]?: Haste;
+  readonly [BACKLOG]?: WriteBacklog;
 }
 
 /** What a run has depended on and changed, without the client's prefix. */
@@ -52,7 +52,7 @@ export class Turn {
   readonly #signal: AbortSignal | undefined;
   /** Half of its `timeoutMs`. The other half is for runs that wait for no other. */
   readonly #patientUntilMs: number;
-  readonly #haste: Haste | undefined;
+  readonly #backlog: WriteBacklog | undefined;
   readonly #number = ++lastNumber;
   /** Where it may have a claim. */
   #session: Session | null = null;
@@ -63,8 +63,8 @@ export class Turn {
   /** How long the last run has taken up to its commit. */
   #functionMs = 0;
 
-  constructor(internals: ClientInternals, { timeoutMs = Infinity, signal, [HASTE]: haste }: TurnOptions) {
-    this.#haste = haste;
+  constructor(internals: ClientInternals, { timeoutMs = Infinity, signal, [BACKLOG]: backlog }: TurnOptions) {
+    this.#backlog = backlog;
     this.#internals = internals;
     this.#signal = signal;
     this.#patientUntilMs = monotonicMs() + timeoutMs / 2;
@@ -93,7 +93,7 @@ export class Turn {
   /** Resolves when the next run may begin, be it without a turn. */
   async take(used: UsedKeys): Promise<void> {
     this.#hasLost = true;
-    if (this.#haste) this.#haste.interrupt = () => this.leave(); // the leader then answers the claim
+    if (this.#backlog) this.#backlog.stopWaiting = () => this.leave(); // the leader then answers the claim
     const { finder, timeoutMs } = this.#internals;
     const request = { op: "waitturn", turn: this.#number, prefix: this.#appPrefix, ...this.#claimOf(used) } as const;
     try {
@@ -120,7 +120,7 @@ export class Turn {
 
   /** How long it may still wait. A closing client would give up on it. */
   get #patienceMs(): number {
-    if (this.isTooSlow || !this.#internals.gate.isOpen || (this.#haste?.overdue ?? 0) > 0) return 0;
+    if (this.isTooSlow || !this.#internals.gate.isOpen || (this.#backlog?.overdueWrites ?? 0) > 0) return 0;
     return this.#patientUntilMs - this.#functionMs - monotonicMs();
   }
 

@@ -376,7 +376,7 @@ export const TURN_SCRIPTS: Scripts = {
 
   // A frozen process has the turn for a record. The client's first write waits, and holds up its
   // second.
-  "T17-haste": {
+  "T17-backlog": {
     run: (cluster) =>
       withClient(cluster, async (kv) => {
         const issues = createCollection(kv, "issues", { schema: schemaOf("old") });

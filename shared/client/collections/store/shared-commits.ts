@@ -9,7 +9,7 @@ import { allSettled } from "../../../all-settled.ts";
 import { KvError } from "../../../errors.ts";
 import { clearTimeout, setTimeout } from "../../../process/timers.ts";
 import type { ClientInternals } from "../../requests/client-internals.ts";
-import type { Haste } from "../../transactions/turn.ts";
+import type { WriteBacklog } from "../../transactions/turn.ts";
 import type { RecordWriteOptions } from "../model/types.ts";
 import type { TransactionView, Work } from "./views.ts";
 
@@ -36,7 +36,7 @@ function mayShare({ timeoutMs, signal, ttlMs, expiresAt, isBatch }: WriteOptions
 
 export class QueuedWrite<Result> {
   /** That of the record's queue (T17). */
-  readonly haste: Haste;
+  readonly backlog: WriteBacklog;
   readonly #lastWrites: Map<string, QueuedWrite<unknown>>;
   readonly #name: string;
   readonly #prefix: string;
@@ -45,7 +45,7 @@ export class QueuedWrite<Result> {
   /** The next write of the queue, if the two may share a commit. */
   #follower: QueuedWrite<unknown> | undefined;
   #outcome: Outcome | undefined;
-  #hasteTimer: NodeJS.Timeout | undefined;
+  #overdueTimer: NodeJS.Timeout | undefined;
   #isOverdue = false;
 
   /** The caller must enter the queue at once, and pass its result to `settle`. */
@@ -57,9 +57,9 @@ export class QueuedWrite<Result> {
     this.#work = work;
     const last = this.#lastWrites.get(this.#name);
     LAST_WRITES.set(finder, this.#lastWrites.set(this.#name, this));
-    this.haste = last?.haste ?? { overdue: 0 };
+    this.backlog = last?.backlog ?? { overdueWrites: 0 };
     if (last && options.timeoutMs !== undefined)
-      this.#hasteTimer = setTimeout(() => this.#hurry(), options.timeoutMs / 2);
+      this.#overdueTimer = setTimeout(() => this.#hurry(), options.timeoutMs / 2);
     if (!last || !last.#mayShare || !this.#mayShare || last.#prefix !== prefix) return;
     last.#follower = this;
     // The function of an update may read its own request from an AsyncLocalStorage.
@@ -70,8 +70,8 @@ export class QueuedWrite<Result> {
   /** The writes before it must not use up its time while they wait for other clients. */
   #hurry(): void {
     this.#isOverdue = true;
-    this.haste.overdue++;
-    this.haste.interrupt?.();
+    this.backlog.overdueWrites++;
+    this.backlog.stopWaiting?.();
   }
 
   /** Call it when the write is at the head of its queue. */
@@ -112,8 +112,8 @@ export class QueuedWrite<Result> {
       if (this.#outcome) return this.#result(this.#outcome);
       throw error;
     } finally {
-      clearTimeout(this.#hasteTimer);
-      if (this.#isOverdue) this.haste.overdue--;
+      clearTimeout(this.#overdueTimer);
+      if (this.#isOverdue) this.backlog.overdueWrites--;
       this.#follower = undefined;
       if (this.#lastWrites.get(this.#name) === this) this.#lastWrites.delete(this.#name);
     }

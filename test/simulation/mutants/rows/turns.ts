@@ -30,7 +30,7 @@ export const TURNS: Table = {
     ["T17-patience", "timeoutMs / 2", "timeoutMs"],
     ["T17-late", "!this.#hasLost && <<this.#patienceMs > 0>>", "true"],
     ["T17-closing", "!this.#internals.gate.isOpen", "false"],
-    ["T17-haste", "(this.#haste?.overdue ?? 0) > 0", "false"],
+    ["T17-backlog", "(this.#backlog?.overdueWrites ?? 0) > 0", "false"],
     ["T17-slow", "this.#functionMs >= TURN_MS", "false"],
     ["T17-backoff", "++this.#lossesInTurn < LOSSES_IN_TURN_MAX", "true"],
   ],
