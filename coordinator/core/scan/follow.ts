@@ -1,6 +1,6 @@
 // Adds the records that a page of index entries names, so that a list in a guest of a shared store
-// takes one round trip (Q6). Any key may be left out, and the guest then gets it as usual.
-// So it does for an id that is escaped in its key, because only clients know that encoding.
+// takes one round trip (Q6). The leader may leave out any record, and the guest then reads it with
+// a get. That happens if a record's id is escaped in its key, as only clients know that encoding.
 import { BATCH_LINE_BYTES, KEY_BYTES_MAX } from "../../../shared/limits.ts";
 import { slotOf } from "../../../shared/model/hash.ts";
 import { isJournal } from "../../../shared/model/journal.ts";

@@ -1,7 +1,7 @@
 // A window of a scan in an embedded store, whose leader calls the only node slot by slot (Q5).
 //
-// It never waits, and words no error. It ends before anything that would need either, and a listing
-// (list-window.ts) continues from there.
+// This fast path is synchronous, and reports no errors. It stops before a slot or key that needs a
+// wait or an error message, and an ordinary listing (list-window.ts) continues from there.
 import { SLOTS } from "../../../shared/limits.ts";
 import { isJournal } from "../../../shared/model/journal.ts";
 import { endOfPrefix, nextKey } from "../../../shared/model/record.ts";

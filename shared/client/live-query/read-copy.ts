@@ -180,7 +180,9 @@ export class ReadCopy implements Reader {
 }
 
 /**
- * After a join, the run stands for the present cut instead, so nothing that it has used may differ.
+ * Says why a run is void, if it is. A run normally shows the cut at which it began, so a change
+ * only matters in a key that it has fetched. A run that has joined a feed lacks that feed's changes
+ * since then. It must show the present cut instead, so no key that it has used may have changed.
  */
 function doubtOf({ later, hasJoined }: Copy, log: ReadLog, begunAtMs: number): VoidRun | undefined {
   const changed = [...later.keys()].find((key) => log.fetched.has(key) || (hasJoined && log.used.has(key)));

@@ -25,8 +25,9 @@ type Follow = (key: string) => Promise<void>;
 export class ReadLog {
   readonly used = new KeySet();
   readonly fetched = new KeySet();
-  /** Of the values that were used, and the earliest of their expiries. */
+  /** The size of the keys and values that the run has used. */
   bytes = 0;
+  /** When the first of those values expires, on the monotonic clock. */
   dueAtMs = Infinity;
   /** A fetch has found that some key is absent. */
   hasSeenAbsence = false;

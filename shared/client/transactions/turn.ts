@@ -23,7 +23,7 @@ const LOSSES_IN_TURN_MAX = 2;
 /** Registered, because an adapter and its client may come from two copies of the library. */
 export const TAKES_NO_TURNS = Symbol.for("holdfast.takesNoTurns");
 
-/** The option that has its `WriteBacklog`. */
+/** The key of the option in which a collection passes a `WriteBacklog` to its transaction. */
 export const BACKLOG = Symbol("backlog");
 
 /** The writes to one record that this client has queued behind its running transaction. */
@@ -86,7 +86,8 @@ export class Turn {
     const mayWait = this.#patienceMs > 0 && !this.#isUnavailable;
     if (mayWait && (this.#session === null || ++this.#lossesInTurn < LOSSES_IN_TURN_MAX)) return 0;
     this.leave();
-    // With the pause that it has skipped, so that its runs outlast as long a burst of plain writes.
+    // A transaction that has waited for a turn has skipped a pause, and makes up for it here.
+    // Otherwise a shorter burst of plain writes would use up all its runs.
     return (mayWait ? LOSSES_IN_TURN_MAX : 1) * CONCURRENT(run, runMs);
   };
 
