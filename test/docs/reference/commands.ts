@@ -1,4 +1,4 @@
-// Generates the reference of the commands from their help.
+// Generates the reference of the commands from their help, and appends the environment variables.
 import { execFileSync } from "node:child_process";
 import path from "node:path";
 import colors from "picocolors";
@@ -7,6 +7,7 @@ import { commandHelpLines, helpLines } from "../../../coordinator/shell/command.
 import { COMMANDS } from "../../../coordinator/shell/commands/catalogue.ts";
 import { programEnv } from "../../support/processes/node-process.ts";
 import { ROOT } from "../terminal.ts";
+import { ENVIRONMENT_SECTION } from "./environment.ts";
 
 const PLAIN = colors.createColors(false);
 const NAMES = "In an application, type `npx holdfast` for `./runtime`, and `npx holdfast-node` for `./node_server`.";
@@ -28,5 +29,6 @@ export function commandsPage(): string {
     section("## Shell commands", helpLines(COMMANDS, PLAIN).join("\n")),
     ...COMMANDS.map((command) => section(`### ${command.name}`, commandHelpLines(command, PLAIN).join("\n"))),
     section("## node_server", helpOf("node_server")),
+    ENVIRONMENT_SECTION,
   ].join("\n");
 }
