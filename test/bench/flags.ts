@@ -7,6 +7,7 @@ export const BASELINE = "test/bench/baseline.json";
 export const USAGE = `usage: npm run bench -- [--quick] [--only text] [--alone] [--rounds 4] [--seconds 3] [--json file] [--check [file]]
        npm run bench -- --against dir [--quick] [--only text] [--rounds 4] [--seconds 3]
        npm run bench -- --only growth [--keys 10000,100000,1000000] [--nodes 1,3,5] [--values 100,1024,65536]
+       npm run bench -- --only scale [--keys 10000000]
        npm run bench -- --only collections [--keys 10000,100000,1000000] [--rounds 4]
        npm run bench -- --only greedy [--against dir] [--seconds 8]
        npm run bench -- --only redis-benchmark --against dir [--rounds 4] [--seconds 3]
@@ -43,10 +44,13 @@ export function parseFlags(argv: readonly string[]): Flags | string {
     const rounds = Number(values.rounds ?? (quick && against === undefined ? 2 : 4));
     const seconds = Number(values.seconds ?? (only === "greedy" ? 8 : quick ? (against === undefined ? 1 : 2) : 3));
     const kills = Number(values.kills);
-    const growth = { keys: list(values.keys), nodes: list(values.nodes), values: list(values.values) };
+    const keys = list(values.keys ?? (only === "scale" ? "10000000" : "10000,100000,1000000"));
+    const growth = { keys, nodes: list(values.nodes), values: list(values.values) };
     if (!(isCount(rounds) && isCount(kills) && seconds > 0)) return "--rounds, --seconds, --kills: numbers above zero";
     if (!Object.values(growth).every((numbers) => numbers.every(isCount)))
       return "--keys, --nodes, --values: whole numbers above zero, with commas between them";
+    if (only === "scale" && (keys.length > 1 || keys.some((count) => count < 10)))
+      return "--only scale takes one number in --keys, at least 10";
     return { quick, alone, only, against, rounds: rounds + (rounds % 2), seconds, kills, growth, json, check };
   } catch (error) {
     return (error as Error).message;
@@ -71,7 +75,7 @@ function valuesOf(argv: readonly string[]) {
     json: text,
     check: text,
     kills: usually("20"),
-    keys: usually("10000,100000,1000000"),
+    keys: text,
     nodes: usually("1,3,5"),
     values: usually("100,1024,65536"),
   };

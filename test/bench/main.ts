@@ -30,6 +30,8 @@
 //   --only growth    cost of puts and gets as keys, nodes and value sizes grow, one at a time.
 //                    --keys 10000,100000,1000000  --nodes 1,3,5  --values 100,1024,65536
 //                    10000000 keys take minutes to write and gigabytes of disk
+//   --only scale     three nodes with ten million keys, or --keys: the load, memory, disk, a node's
+//                    return after a kill, a full backup and addnode. It needs 21 GB in TMPDIR
 //   --only greedy    memory, and small puts of others, while greedy clients send large puts, never
 //                    read, never finish a line, or get large values; also with --against
 //   --only jobs      BullMQ on Holdfast, Redis and PostgreSQL, in a new cluster, and with several
@@ -75,6 +77,8 @@ import { largestNodeMiB } from "./systems/holdfast-store.ts";
 import { hasWrk, measureHttp } from "./http-rounds.ts";
 import { idle } from "./idle.ts";
 import { ranges } from "./ranges.ts";
+import { lackOfRoom } from "./scale/disk.ts";
+import { scale } from "./scale/scale.ts";
 import { scrub } from "./scrub.ts";
 import { backlog, jobs } from "./jobs.ts";
 import { leader } from "./leader.ts";
@@ -131,10 +135,17 @@ function save(report: Report, { json }: Flags): void {
 /** @returns the flags, or a message if they are wrong. */
 function checkedFlags(argv: string[]): Flags | string {
   const flags = parseFlags(argv);
-  if (typeof flags === "string" || flags.against === undefined) return flags;
+  if (typeof flags === "string") return flags;
+  if (flags.against === undefined)
+    return flags.only === "scale" ? (lackOfRoom(os.tmpdir(), sizeOf(flags)) ?? flags) : flags;
   if (!COMPARES_BUILDS.includes(flags.only) && trialsFor(flags).length === 0)
     return `--against: no workload has "${flags.only}" in its name`;
   return notBuilt(flags.against) ?? flags;
+}
+
+/** The number of keys for `--only scale`. */
+function sizeOf({ growth }: Flags): number {
+  return growth.keys[0] as number;
 }
 
 function print(line: string): void {
@@ -155,6 +166,7 @@ type Measurement = (flags: Flags, systems: Systems) => Promise<Partial<Report>>;
 /** Measurements that `--only` runs alone, by name. */
 const ALONE: Readonly<Record<string, Measurement>> = {
   growth: async (flags, systems) => ({ growth: await growth(systems, flags.growth, planOf(flags)) }),
+  scale: async (flags, systems) => ({ singles: await scale(await systems.holdfast(), sizeOf(flags), note) }),
   greedy: async (flags, systems) => ({ greedy: await greedy(systems, flags, note) }),
   failover: async ({ kills }) => ({ singles: await failover(kills, note) }),
   jobs: async (flags, systems) => await jobs(systems, flags, planOf(flags)),

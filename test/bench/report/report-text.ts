@@ -1,7 +1,7 @@
 // Prints the report as tables for the terminal.
 import { countsTableOf } from "./counts-text.ts";
 import { cpuText, errorsText, inColumns, short } from "./figure-text.ts";
-import type { Report, Row } from "./figures.ts";
+import type { Report, Row, Single } from "./figures.ts";
 import { serverMicros } from "./figures.ts";
 import { greedyTableOf } from "./greedy-text.ts";
 import { growthTableOf } from "./growth-text.ts";
@@ -22,9 +22,7 @@ const HEAD = [
 /** One line per workload and store. Ratios are in the line of the peer. */
 export function tableOf(report: Report): string[] {
   const rows = inColumns([HEAD, ...report.rows.flatMap(linesOf)], (column) => column < 2 || column === HEAD.length - 1);
-  const singles = report.singles.map(
-    ({ name, value, unit, note }) => `${name}: ${short(value)} ${unit}${note ? ` (${note})` : ""}`,
-  );
+  const singles = report.singles.map(singleText);
   const blocks = [
     report.rows.length > 0 ? rows : [],
     countsTableOf(report.rows),
@@ -33,6 +31,10 @@ export function tableOf(report: Report): string[] {
     singles,
   ];
   return blocks.filter((block) => block.length > 0).flatMap((block, index) => (index === 0 ? block : ["", ...block]));
+}
+
+export function singleText({ name, value, unit, note }: Single): string {
+  return `${name}: ${short(value)} ${unit}${note ? ` (${note})` : ""}`;
 }
 
 function linesOf(row: Row): string[][] {

@@ -66,6 +66,16 @@ export function peakMiB(pid: number): number {
   return statusMiB(pid, "VmHWM");
 }
 
+/** The resident memory without mapped files, such as a node's table, in MiB. */
+export function privateMiB(pid: number): number {
+  return statusMiB(pid, "RssAnon");
+}
+
+/** The resident pages of mapped files in MiB. They are page cache, which the kernel can evict. */
+export function mappedMiB(pid: number): number {
+  return statusMiB(pid, "RssFile");
+}
+
 function statusMiB(pid: number, field: string): number {
   return Number(new RegExp(`^${field}:\\s+(\\d+) kB`, "m").exec(read(`/proc/${pid}/status`))?.[1] ?? 0) / 1_024;
 }
