@@ -49,7 +49,10 @@ export async function joinCluster(options: JoinOptions): Promise<boolean> {
   const { addresses, log, signal } = options;
   const asked = addresses.join();
   let lastLogged = "";
+  let first = 0;
   const onRetry = (error: Error): void => {
+    // One order of the seeds stands for all, because each gives the same failure another text.
+    if (first !== 0) return;
     const { code, message } = error as KvError;
     if (message !== lastLogged) log.warn({ code, asked }, `cannot join yet, trying again: ${message}`);
     lastLogged = message;
@@ -58,7 +61,7 @@ export async function joinCluster(options: JoinOptions): Promise<boolean> {
   const request = (attempt: number): Promise<void> => {
     const leader = options.knownLeader();
     const seeds = leader === undefined || addresses.includes(leader) ? addresses : [...addresses, leader];
-    const first = (attempt - 1) % seeds.length;
+    first = (attempt - 1) % seeds.length;
     return requestJoin({ ...options, addresses: [...seeds.slice(first), ...seeds.slice(0, first)] });
   };
   const shouldRetry = (error: unknown): boolean => {
