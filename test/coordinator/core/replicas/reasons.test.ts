@@ -55,6 +55,20 @@ test.each(Object.keys(CAUSES))("%s: nodes shows the reason until its cause ends,
   expect(reasons()).toEqual([sentence]);
 });
 
+test("a handshake that times out keeps the reason, and does not log it again", () => {
+  const { world, reasons } = threeNodes();
+  CAUSES["another node"]?.(world);
+  world.runFor(4_000);
+  world.network.intercept = ({ from, message }) => (from === FIRST && message["op"] === "hello" ? "lost" : undefined);
+  for (let look = 0; look < 40; look++) {
+    expect(nodeB(world)).toMatchObject({ unreachable: "another node", keys: null, lastHeardMs: null });
+    world.runFor(500);
+  }
+  world.network.intercept = undefined;
+  world.runFor(10_000);
+  expect(reasons()).toEqual([`cannot reach node B at ${B} (another node)`]);
+});
+
 test("a coordinator that waits for voters gives the reason for each", () => {
   const { world } = threeNodes();
   world.crashCoordinator();
