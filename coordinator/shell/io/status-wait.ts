@@ -5,6 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Session } from "../../../shared/client/connection/session.ts";
 import { isRetryable } from "../../../shared/client/requests/retries/retry-transient.ts";
 import { KvError } from "../../../shared/errors.ts";
+import { UNREACHABLE_REASONS } from "../../../shared/model/unreachable.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import type { NodeStatus, StatusAnswer } from "../../../shared/protocol/client-messages.ts";
 import { STEADY_MS, StopCheck, type Verdict } from "../stop-check.ts";
@@ -14,6 +15,11 @@ import type { ShellOptions } from "./options.ts";
 
 const POLL_MS = 250;
 const SHOWN_MAX = 3;
+/** What follows the reason in a sentence of model/unreachable.ts. */
+const ADVICE = new RegExp(
+  `(?<=\\((?:${UNREACHABLE_REASONS.join("|")})\\)): .*?(?=; (?:cannot reach|the coordinator at) |$)`,
+  "g",
+);
 /** A poll gets this long even at the limit, so that it can name a process that hangs. */
 const POLL_MS_MIN = 3 * STEADY_MS;
 /** Longer than a coordinator tries to reach its peers. */
@@ -40,7 +46,8 @@ export async function waitUntilStoppable(seconds: number, options: WaitOptions):
     if (mayStop && answer) return answer;
     if (obstacles.length > 0) {
       if (polled === NO_ANSWER || monotonicMs() >= deadlineAtMs) throw timedOut(seconds, obstacles);
-      options.progress(`Waiting: ${escaped(summary(obstacles))}`);
+      const brief = obstacles.map((obstacle) => obstacle.replace(ADVICE, ""));
+      options.progress(`Waiting: ${escaped(summary(brief, 1))}`);
     }
     await sleep(POLL_MS, undefined, { signal: options.signal });
   }
@@ -113,7 +120,7 @@ async function refusalOf({ id, address }: NodeStatus, connect: WaitOptions["conn
 /** @returns undefined if it confirms its role */
 async function doubtOfStandby(
   address: string,
-  { leader }: StatusAnswer,
+  { leader, standbyProblem }: StatusAnswer,
   connect: WaitOptions["connect"],
 ): Promise<string | undefined> {
   try {
@@ -122,16 +129,29 @@ async function doubtOfStandby(
     return follows ? undefined : `standby ${address} does not follow this leader`;
   } catch (error) {
     if (!(error instanceof KvError)) throw error;
-    return `standby ${address}${error.code === "UNAUTHORIZED" ? " refuses this token" : `: ${error.message}`}`;
+    if (error.code === "UNAUTHORIZED") return `standby ${address} refuses this token`;
+    // The shell's own error would advise a change of its flags.
+    return standbyProblem?.includes(` ${address} `) === true ? standbyProblem : `standby ${address}: ${error.message}`;
   }
 }
 
-function summary(obstacles: readonly string[]): string {
-  const shown = obstacles.slice(0, SHOWN_MAX).join(", and ");
-  return obstacles.length > SHOWN_MAX ? `${shown} (and ${obstacles.length - SHOWN_MAX} more)` : shown;
+function summary(obstacles: readonly string[], shownMax: number): string {
+  const shown = obstacles.slice(0, shownMax).join(", and ");
+  return obstacles.length > shownMax ? `${shown} (and ${obstacles.length - shownMax} more)` : shown;
+}
+
+/** Several members often meet the same fault. Its advice stays at the first of them. */
+function withAdviceOnce(obstacles: readonly string[]): string[] {
+  const given = new Set<string>();
+  const once = (advice: string): string => {
+    if (given.has(advice)) return "";
+    given.add(advice);
+    return advice;
+  };
+  return obstacles.map((obstacle) => obstacle.replace(ADVICE, once));
 }
 
 function timedOut(seconds: number, obstacles: readonly string[]): KvError {
-  const text = `after ${seconds} s, ${summary(obstacles)}; stop nothing, and see \`status\``;
+  const text = `after ${seconds} s, ${summary(withAdviceOnce(obstacles), SHOWN_MAX)}; stop nothing, and see \`status\``;
   return new KvError("TIMEOUT", text, { obstacles });
 }

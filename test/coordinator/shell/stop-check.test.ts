@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import { STEADY_MS, StopCheck } from "../../../coordinator/shell/stop-check.ts";
 import type { Session } from "../../../shared/client/connection/session.ts";
 import { KvError } from "../../../shared/errors.ts";
+import { TOKEN_REFUSED, unreachedText } from "../../../shared/model/unreachable.ts";
 import type { NodeStatus, StatusAnswer } from "../../../shared/protocol/client-messages.ts";
 import type { OperationStatus } from "../../../shared/protocol/rebalance-messages.ts";
 import { FakeCluster } from "./fake-cluster.ts";
@@ -107,6 +108,27 @@ test("a standby that cannot reach a node is an obstacle", async () => {
   expect(errors).toContain("after 1 s, standby 127.0.0.1:7402 cannot reach node A; stop nothing");
 });
 
+test("the error gives each advice once, and the progress none", async () => {
+  const cluster = threeNodes();
+  const nodes = HEALTHY.nodes.slice(0, 2).map((node) => {
+    const problem = unreachedText([{ who: `node ${node.id}`, address: node.address, ...TOKEN_REFUSED }]);
+    return { ...node, keys: null, unreachable: "token" as const, problem };
+  });
+  cluster.status = () => ({ ...HEALTHY, nodes });
+  const connect = (address?: string): Promise<Session> => {
+    const session = cluster.session(address);
+    if (address === "127.0.0.1:7402") Object.assign(session.hello, { role: "standby" });
+    return Promise.resolve(disposable(session));
+  };
+  const { errors } = await runWords(["status", "--wait", "4"], { connect });
+  const lines = errors.trimEnd().split("\n");
+  expect(lines.pop()).toBe(
+    "Error: after 4 s, cannot reach node A at 127.0.0.1:5001 (token): it refuses our token; give both the same " +
+      "token file, and cannot reach node B at 127.0.0.1:5002 (token); stop nothing, and see `status`",
+  );
+  for (const line of lines) expect(line).toBe("Waiting: cannot reach node A at 127.0.0.1:5001 (token) (and 1 more)");
+});
+
 test.each<[string, () => Promise<Session>]>([
   [" refuses this token", () => Promise.reject(new KvError("UNAUTHORIZED", "wrong token"))],
   [": another CA", () => Promise.reject(new KvError("NODE_UNREACHABLE", "another CA"))],
@@ -118,6 +140,18 @@ test.each<[string, () => Promise<Session>]>([
     address === "127.0.0.1:7402" ? await connectToStandby() : cluster.session(address);
   const { errors } = await runWords(["status", "--wait", "1"], { connect });
   expect(errors).toContain(`after 1 s, standby 127.0.0.1:7402${reason}; stop nothing`);
+});
+
+test("if the leader does not reach a standby either, the wait gives the leader's reason", async () => {
+  const cluster = threeNodes();
+  const standbyProblem = "cannot reach the standby at 127.0.0.1:7402 (certificate)";
+  cluster.status = () => ({ ...HEALTHY, standbyProblem });
+  const connect = (address?: string): Promise<Session> =>
+    address === "127.0.0.1:7402"
+      ? Promise.reject(new KvError("NODE_UNREACHABLE", "check --tls-ca"))
+      : Promise.resolve(cluster.session(address));
+  const { errors } = await runWords(["status", "--wait", "1"], { connect });
+  expect(errors).toContain(`after 1 s, ${standbyProblem}; stop nothing`);
 });
 
 test("a standby of 0.10.0, a certificate that expires soon, and nodes out of the shell's reach are none", async () => {
