@@ -9,12 +9,13 @@ import { clearTimeout, setTimeout } from "../../shared/process/timers.ts";
 import { PROTOCOL_VERSIONS } from "../../shared/protocol/version.ts";
 import { PROBE_MS_MAX, type ProbeResult } from "../core/requests/reach.ts";
 
-/** Never rejects. */
-export async function probe(address: string, options: DialerOptions): Promise<ProbeResult> {
+/** Never rejects. @param signal Ends the attempt, without an answer. */
+export async function probe(address: string, options: DialerOptions, signal: AbortSignal): Promise<ProbeResult> {
   if (!isFullAddress(address)) return { why: { reason: "no such name" } };
   return await new Promise((resolve) => {
     const finish = (result: ProbeResult): void => {
       clearTimeout(timer);
+      signal.removeEventListener("abort", giveUp);
       dialer.stop();
       resolve(result);
     };
@@ -29,6 +30,8 @@ export async function probe(address: string, options: DialerOptions): Promise<Pr
         failed: (why) => why.reason !== "no answer" && finish({ why }),
       },
     );
-    const timer = setTimeout(() => finish({ why: NO_ANSWER }), PROBE_MS_MAX);
+    const giveUp = (): void => finish({ why: NO_ANSWER });
+    const timer = setTimeout(giveUp, PROBE_MS_MAX);
+    signal.addEventListener("abort", giveUp);
   });
 }

@@ -167,9 +167,11 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     const [first, ...others] = nodes;
     const away = { ...first, state: "down", unreachable: "token", problem: "cannot reach it (token)" };
     const secretProblems = [{ holder: "node node-2", problem: "key.pem" }];
-    answers["status"] = () => ({ ...status, secretProblems, nodes: [away, ...others] });
+    const standbyProblem = "cannot reach it (certificate)";
+    answers["status"] = () => ({ ...status, standbyProblem, secretProblems, nodes: [away, ...others] });
     const page = await opened();
     await page.getByText("node-1: cannot reach it (token). Secrets: node node-2 could not restart: key.pem.").waitFor();
+    expect(await page.locator("#banner").textContent()).toContain("Standby: cannot reach it (certificate).");
     expect(await page.locator("#banner").textContent()).not.toContain("Start");
     expect(await page.locator('tr[data-node="node-1"] .state').textContent()).toContain("token");
   });

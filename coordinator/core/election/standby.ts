@@ -119,6 +119,11 @@ export class Standby {
     return this.#epochSeen;
   }
 
+  /** Why it does not reach the leader that the voters name, as in its log. */
+  get leaderProblem(): string | undefined {
+    return this.#unreached?.logged;
+  }
+
   /** The newest that a leader has sent. */
   get state(): ClusterState | undefined {
     return this.#newest?.state;

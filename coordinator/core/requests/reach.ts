@@ -1,10 +1,12 @@
 // Answers `reach`, for `status --wait`: could this coordinator connect to its peers anew?
+// standby-check.ts uses the same probes.
 //
 // Open connections outlive a wrong name, CA or token, and a standby uses none to the nodes until it
 // takes over. So each peer gets a new lookup and a handshake. A majority would be too few, because
 // the reboot of the leader's machine also takes a voter.
 
 import type { ClusterState } from "../../../shared/model/cluster-state.ts";
+import type { ClusterId } from "../../../shared/model/record.ts";
 import { ANOTHER_NODE, type Unreachable, type Unreached, unreachedText } from "../../../shared/model/unreachable.ts";
 import { all, type Coroutine, Future, run, wait } from "../coroutine.ts";
 import type { EtcdAnswer } from "../election/etcd-calls.ts";
@@ -36,6 +38,13 @@ interface Target {
   readonly incarnation?: string;
 }
 
+interface Expected {
+  readonly address: string;
+  readonly cluster: ClusterId;
+  /** Undefined for a coordinator. */
+  readonly incarnation?: string | undefined;
+}
+
 export class ReachCheck {
   readonly #host: ReachHost;
   readonly #probes = new Map<string, Future<ProbeResult>>();
@@ -49,6 +58,16 @@ export class ReachCheck {
   obstacles(): Future<string[]> {
     if (this.#running?.done !== false) this.#running = run(this.#check());
     return this.#running;
+  }
+
+  /** Concurrent callers share a probe. */
+  probe(address: string): Future<ProbeResult> {
+    const running = this.#probes.get(address);
+    if (running) return running;
+    const probe = new Future<ProbeResult>();
+    this.#probes.set(address, probe);
+    this.#host.emit({ type: "probe", address });
+    return probe;
   }
 
   probed(address: string, result: ProbeResult): void {
@@ -82,14 +101,16 @@ export class ReachCheck {
   }
 
   *#probe({ cluster }: ClusterState, address: string, { who, incarnation }: Target): Coroutine<Unreached | undefined> {
-    const probe = new Future<ProbeResult>();
-    this.#probes.set(address, probe);
-    this.#host.emit({ type: "probe", address });
-    const result = yield* wait(probe);
-    if ("why" in result) return { who, address, ...result.why };
-    // Nodes, and coordinators of 0.10.0, name no address.
-    const { cluster: theirs, incarnation: disk, address: advertised = address } = result.hello;
-    const isRight = theirs === cluster && disk === incarnation && advertised === address;
-    return isRight ? undefined : { who, address, ...ANOTHER_NODE };
+    const why = whyUnreached(yield* wait(this.probe(address)), { address, cluster, incarnation });
+    return why && { who, address, ...why };
   }
+}
+
+/** Undefined if the expected process has answered the probe. */
+export function whyUnreached(result: ProbeResult, expected: Expected): Unreachable | undefined {
+  if ("why" in result) return result.why;
+  // Nodes, and coordinators of 0.10.0, name no address.
+  const { cluster, incarnation, address = expected.address } = result.hello;
+  const isRight = cluster === expected.cluster && incarnation === expected.incarnation && address === expected.address;
+  return isRight ? undefined : ANOTHER_NODE;
 }

@@ -15,6 +15,7 @@ const PROGRAMS: Readonly<Record<string, readonly Cause[]>> = {
   "a certificate that expires": [{ kind: "expired certificate", member: "n1", restarts: false }],
   "an unreadable key": [{ kind: "unreadable secret", member: "n1", file: "key.pem" }],
   "a standby with a wrong token": [{ kind: "wrong token", member: "c2", restarts: true }],
+  "a running standby with another CA": [{ kind: "another CA", member: "c2", restarts: false }],
   "a standby that is cut off from a voter": [{ kind: "cut path", member: "c2", other: "n3" }],
   "a dead node and a stalling leader": [STALLS, { kind: "dead node", member: "n3", by: "kill" }],
   "a moved node and a stalling leader": [STALLS, { kind: "moved node", member: "n1" }],

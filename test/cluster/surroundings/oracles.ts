@@ -23,7 +23,13 @@ const OWN_WORDS: Partial<Record<Reason, RegExp>> = {
   token: /token does not belong/,
 };
 
-/** Naming: each member is present, or `status` or its log has the reason of a cause. */
+const OF_NAMES: readonly Cause["kind"][] = ["wrong name", "swapped names"];
+const OF_SECRETS: readonly Cause["kind"][] = ["another CA", "expired certificate", "wrong token"];
+
+/**
+ * Naming: `status` has the reason for each member that is away, and for a standby that only its
+ * open connection keeps present. A member's log may have it instead if the leader cannot know it.
+ */
 export async function checkNaming(
   site: Site,
   causes: readonly Cause[],
@@ -32,23 +38,52 @@ export async function checkNaming(
 ): Promise<void> {
   const namesReason = (text: string): boolean =>
     reasons.some((reason) => text.includes(`(${reason})`) || OWN_WORDS[reason]?.test(text) === true);
-  const has = (member: Member, kind: Cause["kind"]): boolean =>
-    causes.some((cause) => cause.kind === kind && membersOf(cause).includes(member));
-  // The leader may not know where these are. Then only their own log can explain their absence.
-  const isUnknown = (member: Member): boolean => !isNode(member) || has(member, "moved node");
-  const isMute = (member: Member): boolean => isUnknown(member) && has(member, "full log pipe") && reasons.length > 0;
+  const isMute = (member: Member): boolean => has(causes, member, ["full log pipe"]) && reasons.length > 0;
   const expected = [...new Set(reasons)].join(" or ") || "there should be none";
   await eventually(async () => {
     const status = await site.status();
     if (typeof status === "string")
       return assert(namesReason(status), `naming: status finds no leader, and names no reason (${expected})`);
-    for (const member of MEMBERS.filter((each) => !isPresent(site, status, each) && !isMute(each))) {
-      const sentence = new RegExp(`cannot reach [^()"]*${site.addressOf(member)}[^()"]*\\([^()]*\\)`, "g");
-      const isShown = namesReason(JSON.stringify(status).match(sentence)?.join() ?? "");
-      const isNamed = isShown || (isUnknown(member) && namesReason(logSinceCauses(member)));
-      assert(isNamed, `naming: ${member} is away, and its reason is not named (${expected})`);
+    for (const member of MEMBERS) {
+      const isShown = namesReason(sentencesAbout(site, status, member));
+      if (isPresent(site, status, member)) {
+        const isHidden = !isShown && refusesNewConnections(site, causes, member);
+        assert(!isHidden, `naming: the standby ${member} is listed without a warning (${expected})`);
+        continue;
+      }
+      const isExcused = isUnknown(site, causes, member) && (isMute(member) || namesReason(logSinceCauses(member)));
+      assert(isShown || isExcused, `naming: ${member} is away, and its reason is not named (${expected})`);
     }
   });
+}
+
+function has(causes: readonly Cause[], member: Member, kinds: readonly Cause["kind"][]): boolean {
+  return causes.some((cause) => kinds.includes(cause.kind) && membersOf(cause).includes(member));
+}
+
+function sentencesAbout(site: Site, status: StatusAnswer, member: Member): string {
+  const address = site.addressOf(member);
+  const subject = `(?:cannot reach [^()"]*${address}|${address} cannot reach)`;
+  const sentences = JSON.stringify(status).match(new RegExp(`${subject}[^()"]*\\([^()]*\\)`, "g"));
+  return sentences?.join() ?? "";
+}
+
+/** Whether the leader may not know where a member is, or cannot tell it from a stopped one. */
+function isUnknown({ leader }: Site, causes: readonly Cause[], member: Member): boolean {
+  if (isNode(member)) return has(causes, member, ["moved node"]);
+  const ofLeader = causes.filter((cause) => membersOf(cause).includes(leader));
+  const hasLeaderRestarted = ofLeader.some((cause) => "restarts" in cause && cause.restarts);
+  // With only a wrong name, it still reaches the leader.
+  const isNameless = has(causes, member, OF_NAMES) && causes.length > 1;
+  return hasLeaderRestarted || isNameless || has(ofLeader, member, ["cut path"]);
+}
+
+/** Whether the member is a standby, and the leader gets a definite error at its address. */
+function refusesNewConnections({ leader }: Site, causes: readonly Cause[], member: Member): boolean {
+  if (isNode(member) || member === leader) return false;
+  if (!has(causes, member, OF_NAMES)) return has(causes, member, OF_SECRETS);
+  // The name may lead to a host that is silent.
+  return !causes.some(({ kind }) => kind === "dead node" || kind === "cut path");
 }
 
 /** Naming: no cause loses data, so no advice may. */
