@@ -2,6 +2,7 @@
 import { anyOf } from "../../../shared/client/client.ts";
 import { createCollection } from "../../../shared/client/collections/collection.ts";
 import type { Fields } from "../../../shared/json.ts";
+import { DEFINITION_TRUSTED_MS } from "../../../shared/limits.ts";
 import { constantId } from "../mutants/thresholds.ts";
 import { sleep } from "../workloads/application.ts";
 import { asResult } from "../workloads/collections/library-calls.ts";
@@ -31,6 +32,20 @@ function withIssues(use: (app: Instance, cluster: ScriptedCluster) => Promise<un
 /** Stores the indexes of a release, and ends before it has built anything. */
 async function beginBuild(issues: Issues): Promise<void> {
   await Promise.allSettled([issues.prepare(stall("before scanPage", () => Promise.reject(new Error("killed"))))]);
+}
+
+/** Drops the index `code` but none of its entries, and gives the record `b` the code of `a`. */
+async function duplicateAfterDrop({ old }: Instance): Promise<void> {
+  await Promise.allSettled([old.prune(stall("before scanPage", () => Promise.reject(new Error("killed"))))]);
+  await old.insert(issue("b", { codes: [1] }));
+}
+
+/** Runs with the title `a` in a first `find`, and with `c` in one that skips the definition (I5). */
+function inBothFinds(find: (app: Instance, title: string) => Promise<unknown>): Script["run"] {
+  return withIssues(async (app) => {
+    await app.old.insert(issue("c"));
+    return [await find(app, "a"), await find(app, "c")];
+  });
 }
 
 /** Adds the records `b` to `d`. @returns the ids in the first page of all four */
@@ -213,24 +228,25 @@ export const COLLECTION_SCRIPTS: Scripts = {
   },
 
   "I4-owner": {
-    run: withIssues(async ({ old }) => {
-      const throughUpdate = stall("after get issues::title", () => old.update("a", { title: "other" }));
-      return (await old.find("title", { title: "a", ...ANN }, throughUpdate))?.["title"];
+    run: inBothFinds(async ({ old }, title) => {
+      const throughUpdate = stall("after get issues::title", () => old.update(title, { title: `no ${title}` }));
+      return (await old.find("title", { title, ...ANN }, throughUpdate))?.["title"];
     }),
-    withRule: undefined,
-    withoutRule: "other",
+    withRule: [undefined, undefined],
+    withoutRule: ["no a", "no c"],
   },
 
-  // The title passes from `a` to `b` in one commit, so some record has it at all times.
+  // The title passes to a new record in one commit, so some record has it at all times.
   "I4-find": {
-    run: withIssues(async ({ kv, old }) => {
+    run: inBothFinds(async ({ kv, old }, title) => {
+      const heir = issue(`new ${title}`, { title });
       const throughCommit = stall("after get issues::title", () =>
-        kv.transaction((tx) => Promise.all([old.delete("a", { tx }), old.insert(issue("b", { title: "a" }), { tx })])),
+        kv.transaction((tx) => Promise.all([old.delete(title, { tx }), old.insert(heir, { tx })])),
       );
-      return (await old.find("title", { title: "a", ...ANN }, throughCommit))?.["id"];
+      return (await old.find("title", { title, ...ANN }, throughCommit))?.["id"];
     }),
-    withRule: "b",
-    withoutRule: undefined,
+    withRule: ["new a", "new c"],
+    withoutRule: [undefined, undefined],
   },
 
   I5: {
@@ -240,6 +256,39 @@ export const COLLECTION_SCRIPTS: Scripts = {
     }),
     withRule: "NOT_READY",
     withoutRule: [],
+  },
+
+  // Hits follow each other without a pause, and none of them may renew the trust.
+  "I5-trusted": {
+    run: withIssues(async (app) => {
+      const find = async (): Promise<unknown> => (await app.new.find("code", { codes: 1 }))?.["id"];
+      await app.new.prepare();
+      await find();
+      const endsAtMs = performance.now() + DEFINITION_TRUSTED_MS;
+      await duplicateAfterDrop(app);
+      while (performance.now() < endsAtMs)
+        await find()
+          .catch(asResult)
+          .then(() => sleep(50));
+      return await find();
+    }),
+    withRule: "NOT_READY",
+    withoutRule: "a",
+  },
+
+  "I5-late": {
+    run: withIssues(async (app) => {
+      await app.new.prepare();
+      await app.new.count("main", ANN); // so that `find` reads the definition only to confirm it
+      const throughDrop = stall("after get issues:definition", async () => {
+        await duplicateAfterDrop(app);
+        await sleep(DEFINITION_TRUSTED_MS);
+      });
+      await app.new.find("code", { codes: 1 }, throughDrop);
+      return (await app.new.find("code", { codes: 1 }))?.["id"];
+    }),
+    withRule: "NOT_READY",
+    withoutRule: "a",
   },
 
   "I5-ready": {
