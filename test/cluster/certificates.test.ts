@@ -112,6 +112,11 @@ test("every port gets the certificate of a new CA without a restart, after warni
     .toMatchObject(holders.map((holder) => ({ holder, reloadError: "the key does not belong to the certificate" })));
   for (const { http } of [leader, node, standby, redis])
     expect(await page(http, "/metrics", tls)).toMatch(/^kv_secrets_usable\{.*\} 0$/m);
+  const usableOfAll = async () => {
+    const metrics = await page(leader.http, "/metrics", tls);
+    return holders.map((holder) => metrics.split(`kv_secrets_usable{holder="${holder}"} `)[1]?.[0]);
+  };
+  await expect.poll(usableOfAll).toEqual(["0", "0", "0"]);
   const { secretProblems } = JSON.parse(await page(leader.http, "/admin/status", tls)) as StatusAnswer;
   expect(secretProblems).toEqual(
     holders.map((holder) => ({ holder, problem: expect.stringContaining(secret.paths.key) })),
@@ -124,7 +129,9 @@ test("every port gets the certificate of a new CA without a restart, after warni
   Object.assign(tls, materialFor(renewed, newCa));
   for (const port of ports) expect(await shownAt(port, tls)).toBe(subjectOf(renewed));
   expect(await statusText()).toMatch(/^TLS +the next certificate expires in 90 d \d+ h$/m);
-  await expect.poll(() => page(leader.http, "/metrics", tls)).not.toMatch(/^kv_secrets_usable.* 0$/m);
+  await expect.poll(usableOfAll).toEqual(["1", "1", "1"]);
+  for (const { http } of [node, standby, redis])
+    expect(await page(http, "/metrics", tls)).toMatch(/^kv_secrets_usable\{.*\} 1$/m);
 
   // The old connection is still open. New ones of the leader, the standby, the Redis port and the
   // application use the new files.

@@ -6,6 +6,7 @@ import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import { checkBind, isLoopback, loadSecurity, NO_SECURITY, secretProblemOf } from "../../../shared/net/security.ts";
 import { newAppToken, TokenSet, parseTokens } from "../../../shared/net/auth.ts";
 import { Authority, type CertificateFiles } from "../../support/certificates.ts";
+import { DAY_MS, sign } from "../../support/dated-certificates.ts";
 import { soon } from "../../support/polling.ts";
 import { SAVED_AS } from "../../support/saved-as.ts";
 import { TlsFiles } from "../../../shared/net/tls-files.ts";
@@ -73,6 +74,17 @@ describe("the secrets with which a process could not restart", () => {
     const expiresAt = tlsFiles?.report.expiresAt ?? 0;
     expect(tlsFiles?.restartProblem(expiresAt - 60_000)).toBeUndefined();
     expect(tlsFiles?.restartProblem(expiresAt + 60_000)).toMatch(/has expired .*; replace .*\.pem$/);
+  });
+
+  test("the wall clock decides whether it has expired", () => {
+    const issuer = sign("authority");
+    const problemWith = (expiresInMs: number): string | undefined => {
+      const { cert, key } = sign("leaf", { issuer, expiresInMs });
+      const flags = { tlsCa: file("ca", issuer.cert), tlsCert: file("cert", cert), tlsKey: file("key", key) };
+      return secretProblemOf(loadSecurity(flags, {}));
+    };
+    expect(problemWith(DAY_MS)).toBeUndefined();
+    expect(problemWith(-DAY_MS)).toMatch(/has expired/);
   });
 });
 

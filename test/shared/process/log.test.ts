@@ -174,11 +174,28 @@ describe("the backlog of a log", () => {
     expect(written.replace(half, "half\n")).toBe("🍎 first\nhalf\n2 dropped\nlater\n");
   });
 
-  test("is written when the process exits", () => {
-    const before = process.listeners("exit");
+  test("counts only the bytes that it still holds", () => {
+    const log = backlog();
+    log.write(`${"x".repeat(LOG_BACKLOG_BYTES_MAX)}\n`);
+    written = "";
     failure = "EAGAIN";
-    backlog().write("last words\n");
+    for (const text of ["one\n", "two\n"]) log.write(text);
     failure = undefined;
+    log.write("three\n");
+    expect(written).toBe("one\ntwo\nthree\n");
+  });
+
+  test("is written when the process exits, also if the reader is not ready at once", () => {
+    const before = process.listeners("exit");
+    let attempts = 0;
+    written = "";
+    const write: Write = (bytes) => {
+      // One attempt for the line itself, and one at the exit.
+      if (++attempts <= 2) return 0;
+      written += Buffer.from(bytes).toString();
+      return bytes.length;
+    };
+    new Backlog(write, () => {}).write("last words\n");
     for (const listener of process.listeners("exit")) if (!before.includes(listener)) listener(0);
     expect(written).toBe("last words\n");
     expect(process.listeners("exit")).toEqual(before);
