@@ -5,7 +5,7 @@
 // and a slow or failing route delays only its own slots. Routes with little data share a batch,
 // because every batch costs a change of the cluster state.
 //
-// The slots of a slow node come last. Cutovers take turns, and each of theirs waits for that node.
+// The slots of a slow node come last. Cutovers are serial, and each of theirs waits for that node.
 
 import { majority } from "../../../shared/model/cluster-state.ts";
 import type { NodeId } from "../../../shared/model/record.ts";

@@ -68,7 +68,7 @@ export interface MigrationRequest {
   readonly moves: readonly Move[];
   /** Dead nodes that the operator removes by force. Their copies are lost. */
   readonly givenUp: ReadonlySet<NodeId>;
-  /** Concurrent migrations take turns in steps 2 to 5, or each would hold its slots longer. */
+  /** Concurrent migrations run steps 2 to 5 one at a time, or each would hold its slots longer. */
   readonly cutovers: Permits;
 }
 
