@@ -5,10 +5,10 @@ export const ENVIRONMENT_SECTION = `## Environment variables
 | variable | read by | effect |
 |---|---|---|
 | \`HOLDFAST_CONNECT\` | commands, \`connect\` | The cluster's addresses, as for \`--connect\`. An address that you pass, or a cluster in the working directory or above it, [wins](../operations.md) |
-| \`HOLDFAST_TOKEN\` | servers, commands, \`connect\` | The [token](../../SECURITY.md), unless an option gives one. \`connect\` only takes an [application's token](../applications.md) from it |
+| \`HOLDFAST_TOKEN\` | servers, commands, \`connect\` | The [token](../../SECURITY.md), unless an option gives one. It wins over the token in \`HOLDFAST_SECRETS\`. \`connect\` only takes an [application's token](../applications.md) from it |
 | \`HOLDFAST_SECRETS\` | servers, commands, the image's health check | [A directory](../../SECURITY.md#a-directory-of-secrets) with tokens and TLS files. The client library does not read it |
 | \`HOLDFAST_SKIP_BUILD\` | \`./runtime\`, \`./node_server\` and the build, in a clone | With \`1\`, they install and build nothing, and use \`dist/\` as it is. The image and the systemd units set it. An installed package never builds |
-| \`HOLDFAST_HEALTHCHECK\` | the image's health check | The port to ping, by default \`7401\`. With \`8001 --ready\`, it asks that HTTP port for \`/readyz\` instead |
+| \`HOLDFAST_HEALTHCHECK\` | the image's health check | The port to ping, by default \`7401\`. A storage node needs its own, such as \`5001\`. With \`8001 --ready\`, it asks that HTTP port for \`/readyz\` instead |
 | \`OPTIONS\` | the [systemd units](../../deploy/README.md#systemd) | Further options for the unit's command, from its \`.env\` file in \`/etc/holdfast\` |
 | \`POD_NAME\`, \`NAMESPACE\`, \`ZONE\` | the [Kubernetes manifest](../../deploy/README.md#kubernetes) | A pod's address, and a node's id and zone. The manifest sets them itself |
 | \`NODE_ENV\` | the client library | Before Node.js 24, \`production\` switches off the [warnings](../errors.md#warnings) that slow down every \`await\` |
