@@ -173,6 +173,25 @@ test.each([
   expect(cluster.errors).toEqual([]);
 });
 
+// Other batches and pulls succeed before and after the one that fails.
+test.each(["incoming", "pull", "seal"])("whichever %s is lost, addnode ends only with all slots moved", (name) => {
+  const add = (lost: number) => {
+    const cluster = new Cluster(3, { slots: 8 });
+    const { world } = cluster;
+    let sent = 0;
+    world.network.intercept = (passing) => (step(name)(passing) && ++sent === lost ? "lost" : undefined);
+    const { phase, keysMoved } = world.ask(cluster.adding("n9"), 300_000);
+    const slots = cluster.state.slots.filter(({ members }) => members.some((id) => id === "n9")).length;
+    return { sent, result: { phase, slots, keysMoved } };
+  };
+  const healthy = add(0);
+  expect(healthy.result).toEqual({ phase: "done", slots: 6, keysMoved: 6 * SLOT_KEYS });
+  expect(healthy.sent).toBeGreaterThan(1);
+  const stride = Math.ceil(healthy.sent / 6);
+  for (let lost = 1 + (SEED % stride); lost <= healthy.sent; lost += stride)
+    expect(add(lost).result, `number ${lost} of ${healthy.sent}`).toEqual(healthy.result);
+});
+
 test("a slow node delays only the slots that it holds or receives", () => {
   const othersMovedAfterMs = (delayMs: number | undefined): number => {
     const cluster = new Cluster(6, { slots: 96 }).write();

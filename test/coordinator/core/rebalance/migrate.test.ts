@@ -243,3 +243,22 @@ test("M1: if the new node does not answer, the operation says so, and resumes wh
   world.runUntil(() => move.answer !== undefined);
   expect(membersOf(world)).toContain(target);
 });
+
+test.each([
+  ["B", "C"],
+  ["C", "B"],
+])("M1: if the copy to %s fails, the one to %s does not hide that by succeeding later", (failing, slow) => {
+  const world = cluster("A", 1);
+  for (const id of "BC") expect(world.ask({ op: "addnode", node: id, address: at(id) })).toMatchObject(OK);
+  const before = membersOf(world);
+  world.network.intercept = (passing) => {
+    if (!stepsIn(passing).includes("pull")) return undefined;
+    if (passing.to === at(slow)) return 300;
+    world.crashNode(at(failing));
+    return undefined;
+  };
+  send(world, { op: "setreplica", rf: 3 });
+  world.runUntil(() => why(world) !== undefined);
+  expect(why(world)).toEqual([expect.stringContaining(`node ${failing} could not copy slots`)]);
+  expect(membersOf(world)).toEqual(before);
+});
