@@ -9,6 +9,8 @@ export interface SlowLink extends Disposable {
   readonly address: string;
   /** Of each connection. It can be changed at any time; 0 holds everything back. */
   bytesPerMs: number;
+  /** Breaks the open connections. What it has held back is lost. */
+  cut(): void;
 }
 
 export async function slowLink(target: string, bytesPerMs: number): Promise<SlowLink> {
@@ -38,9 +40,13 @@ export async function slowLink(target: string, bytesPerMs: number): Promise<Slow
   const link: SlowLink = {
     address: `127.0.0.1:${(server.address() as AddressInfo).port}`,
     bytesPerMs,
+    cut: () => {
+      for (const socket of sockets) socket.destroy();
+      sockets.clear();
+    },
     [Symbol.dispose]: () => {
       server.close();
-      for (const socket of sockets) socket.destroy();
+      link.cut();
     },
   };
   return link;

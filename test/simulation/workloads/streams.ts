@@ -1,11 +1,13 @@
 // Clients that add to two streams, and read both (S1 to S4). Checks that there is one order without
 // gaps, that every confirmed message is in it once and no failed one, and that readers catch up.
+//
+// cluster/releases/stream-writers.test.ts also runs it, with the client libraries of old releases.
 import type { KvClient } from "../../../shared/client/client.ts";
 import { headKey, messageKey } from "../../../shared/model/stream.ts";
 import { CLIENT_INTERNALS } from "../../../shared/client/requests/client-internals.ts";
 import { isFinal } from "../../../shared/client/requests/retries/retry-transient.ts";
 import { KvError } from "../../../shared/errors.ts";
-import { type Application, type ApplicationContext, sleep } from "./application.ts";
+import { type Application, sleep } from "./application.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
 
 const STREAMS = ["chat", "orders"] as const;
@@ -17,6 +19,12 @@ const CATCHES_UP = 0.3;
 const POLL_MS = 50;
 
 type Name = (typeof STREAMS)[number];
+
+/** The part of the simulator's world that a test on the real clock has, too. */
+interface Surroundings {
+  readonly timers: { readonly now: number };
+  trace(text: string): void;
+}
 
 interface Sent {
   readonly client: number;
@@ -30,13 +38,13 @@ interface Sent {
 export class StreamUsers implements Application {
   readonly keys = [COUNTER, ...STREAMS.flatMap((name) => [headKey(name), ...messageKeys(name)])];
   violation: string | undefined;
-  readonly #world: ApplicationContext["world"];
+  readonly #world: Surroundings;
   /** By the text of the message. */
   readonly #sent = new Map<string, Sent>();
   readonly #confirmed = { chat: 0, orders: 0 };
   readonly #received: { readonly name: Name; readonly id: number; readonly text: unknown }[] = [];
 
-  constructor({ world }: ApplicationContext) {
+  constructor({ world }: { readonly world: Surroundings }) {
     this.#world = world;
   }
 
@@ -87,6 +95,8 @@ export class StreamUsers implements Application {
     } catch (error) {
       if (!(error instanceof KvError)) throw error;
       if (error.code === "CONDITION_FAILED") this.violation ??= `S2: contention has failed the add of ${text}`;
+      if (["BAD_REQUEST", "NOT_A_NUMBER"].includes(error.code))
+        this.violation ??= `the add of ${text} has mistaken a key of the stream: ${error.message}`;
       // S3: in a stream that is still new, waiting would not help.
       const gaveUp = !isFinal(error) && (error.outcome === "unknown" || error.details["last"] !== undefined);
       const isEarly = this.#world.timers.now - sentAtMs < (CLIENT_INTERNALS.get(kv)?.timeoutMs ?? 0) / 2;
@@ -130,12 +140,12 @@ export class StreamUsers implements Application {
   }
 }
 
-function messageKeys(name: Name): string[] {
-  return Array.from({ length: MESSAGES_MAX }, (_, index) => messageKey(name, index + 1));
+function messageKeys(name: Name, headId = 0): string[] {
+  return Array.from({ length: headId + MESSAGES_MAX }, (_, index) => messageKey(name, index + 1));
 }
 
 function logOf(name: Name, valueOf: (key: string) => unknown): string[] {
-  return messageKeys(name).flatMap((key) => {
+  return messageKeys(name, Number(valueOf(headKey(name)) ?? 0)).flatMap((key) => {
     const value = valueOf(key);
     return typeof value === "string" ? (JSON.parse(value) as { values: string[] }).values : [];
   });
