@@ -89,6 +89,6 @@ function certificateAdvice(code: string | undefined): string {
     return "the certificate there is for another host; check where that name leads, and the names in its certificate";
   if (code === "ERR_SSL_WRONG_VERSION_NUMBER") return "it does not use TLS; give it a certificate";
   if (UNKNOWN_CA.test(code))
-    return "its certificate is not signed by a CA in our CA file; give both the same CA, and check where that name leads";
+    return "its certificate is not signed by a CA in our CA file; give it one that is, or check where that address leads";
   return `TLS fails with ${code}; check both certificates`;
 }

@@ -181,6 +181,7 @@ describe("a port without TLS", () => {
     const { code, message } = await refusal(address, { token });
     expect(code).toBe("UNAUTHORIZED");
     expect(message).toMatch(/--token-file or HOLDFAST_TOKEN/);
+    expect(message).toContain(token ? "; compare it with this server's" : "; use --token-file");
     expect(message).not.toContain(WRONG);
   });
 
