@@ -32,13 +32,15 @@ export const ANOTHER_NODE: Unreachable = { reason: "another node" };
 export const TOKEN_REFUSED: Unreachable = { reason: "token" };
 
 const UNKNOWN_CA = /^(?:CERT_SIGNATURE_FAILURE|.*SELF_SIGNED_CERT.*|UNABLE_TO_(?:GET_ISSUER|VERIFY_LEAF)_.*)$/;
+/** The system's own timeouts. They alternate with ours, and each change would be logged. */
+const TIMEOUTS = ["EHOSTUNREACH", "EHOSTDOWN", "ETIMEDOUT"];
 
 /** @param code That of a socket's error. Undefined after a timeout. */
 export function unreachableBy(code: string | undefined): Unreachable {
-  if (code === undefined) return NO_ANSWER;
+  if (code === undefined || TIMEOUTS.includes(code)) return NO_ANSWER;
   if (code === "ECONNREFUSED") return { reason: "refused" };
   if (code === "ENOTFOUND" || code.startsWith("EAI_")) return { reason: "no such name", code };
-  // Those of the system look like EHOSTUNREACH.
+  // Those of the system look like ENETUNREACH.
   return { reason: /^E[A-Z]+$/.test(code) ? "no answer" : "certificate", code };
 }
 

@@ -2,8 +2,8 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import dns from "node:dns";
-import { afterEach, onTestFinished, test, vi } from "vitest";
-import { type Unreachable, unreachedText } from "../../../shared/model/unreachable.ts";
+import { afterEach, expect, onTestFinished, test, vi } from "vitest";
+import { type Unreachable, unreachableBy, unreachedText } from "../../../shared/model/unreachable.ts";
 import { type Credentials, TokenSet } from "../../../shared/net/auth.ts";
 import { Dialer } from "../../../shared/net/dialer.ts";
 import { listen } from "../../../shared/net/listener.ts";
@@ -67,6 +67,12 @@ test.each<[string, TlsMaterial, Credentials, string]>([
   ["we have no token", VALID, { tls: VALID }, "(token): it refuses our token"],
 ])("a connection says why it has failed: %s", async (_cause, server, credentials, text) => {
   await expectFailure(await serve(server), credentials, text);
+});
+
+test("a machine that is off has one reason, whichever timeout ends an attempt", () => {
+  for (const code of [undefined, "EHOSTUNREACH", "EHOSTDOWN", "ETIMEDOUT"])
+    expect(unreachableBy(code)).toStrictEqual({ reason: "no answer" });
+  expect(unreachableBy("ENETUNREACH")).toEqual({ reason: "no answer", code: "ENETUNREACH" });
 });
 
 test("a closed port is refused", async () => {
