@@ -51,10 +51,16 @@ export async function checkNaming(
         assert(!isHidden, `naming: the standby ${member} is listed without a warning (${expected})`);
         continue;
       }
-      const isExcused = isUnknown(site, causes, member) && (isMute(member) || namesReason(logSinceCauses(member)));
+      // C10: a leader without a majority turns its standby away. The reasons are those of the voters.
+      const mayUseLog = isUnknown(site, causes, member) || (!isNode(member) && !hasMajority(status));
+      const isExcused = mayUseLog && (isMute(member) || namesReason(logSinceCauses(member)));
       assert(isShown || isExcused, `naming: ${member} is away, and its reason is not named (${expected})`);
     }
   });
+}
+
+function hasMajority({ voters }: StatusAnswer): boolean {
+  return 2 * voters.filter(({ answers }) => answers).length > voters.length;
 }
 
 function has(causes: readonly Cause[], member: Member, kinds: readonly Cause["kind"][]): boolean {
