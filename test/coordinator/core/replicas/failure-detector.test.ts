@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import type { NodeId } from "../../../../shared/model/record.ts";
 import { addMembers } from "../../../simulation/world/members.ts";
 import { World } from "../../../simulation/world/world.ts";
 import { simulateSlots } from "../../../simulation/mutants/switches.ts";
@@ -62,4 +63,20 @@ test("a leader that was stopped for a while does not report nodes as down", () =
   expect(notices.filter((text) => text.includes("is down"))).toEqual([]);
   expect(notices.filter((text) => text.includes("this coordinator stalled"))).toHaveLength(1);
   expect(stateOf(world, "B")).toBe("up");
+});
+
+test.each(["ABC", "CDE"])("the witnesses are nodes that answer, also if the leader has lost %s of five", (lost) => {
+  const world = new World(4);
+  const addressOf = (id: string): string => `127.0.0.1:${5001 + "ABCDE".indexOf(id)}`;
+  for (const id of "ABCDE") world.addNode(addressOf(id));
+  world.startCoordinator();
+  addMembers(world, 5);
+  const core = world.leader!.core!;
+  for (const id of lost) world.network.block(addressOf(id), LEADER);
+  const states = new Set<unknown>();
+  for (let step = 0; step < 40; step++) {
+    world.runFor(100);
+    for (const id of lost) states.add(core.stateOf(id as NodeId));
+  }
+  expect([...states]).toEqual(["up", "suspect"]);
 });
