@@ -27,6 +27,8 @@ export const OK = { status: "ok" };
 
 export class NodeBench {
   readonly disk = new MemoryDisk(INCARNATION);
+  /** The node's monotonic clock. */
+  now = 0;
   #engine!: MemoryEngine;
   #node!: StorageNode;
   #id = 0;
@@ -53,6 +55,10 @@ export class NodeBench {
     return bench;
   }
 
+  get node(): StorageNode {
+    return this.#node;
+  }
+
   /** Sends the hello with which a leader begins each connection. */
   greet(): void {
     this.send({ op: "hello", versions: PROTOCOL_VERSIONS, cluster: CLUSTER, leader: "127.0.0.1:7401" });
@@ -60,7 +66,7 @@ export class NodeBench {
 
   /** Sends a message. Returns the answers that came at once. */
   send(message: Message): Message[] {
-    this.#carryOut(this.#node.handle({ type: "lines", peer: 1, lines: [{ id: ++this.#id, ...message }] }));
+    this.#carryOut(this.#node.handle({ type: "lines", peer: 1, lines: [{ id: ++this.#id, ...message }] }, this.now));
     return this.#taken();
   }
 
