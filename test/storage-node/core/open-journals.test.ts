@@ -63,3 +63,12 @@ test.each(["{", "1", "[null]", '[{"writes":[["apple"]]}]'])("the malformed journ
   node.ask([journal(7)]);
   expect(isServed(node)).toBe(true);
 });
+
+test("a missed write that readers keep asking for ends their connections, however often they ask", () => {
+  const node = NodeBench.member();
+  node.ask([journal(6, 5), journal(7)]);
+  const read = { id: 1, op: "reads", reads: [SLOT, ...FIRST, KEY, 1] };
+  const effectAt = (now: number): unknown => node.node.handle({ type: "lines", peer: 1, lines: [read] }, now)[0]?.type;
+  const effects = Array.from({ length: 200 }, (_, step) => effectAt(100 * step));
+  expect([...new Set(effects)]).toEqual(["answer", "disconnect"]);
+});

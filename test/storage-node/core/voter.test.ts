@@ -90,3 +90,25 @@ test("V3, V5: a leader with an epoch below the fence cannot make a node with a n
   expect(replaced.settle({ op: "inspect" })).toMatchObject({ voter: null });
   expect(replaced.settle({ ...accept, ballot: [2, 7] })).toMatchObject({ status: "ok" });
 });
+
+test("a voter refuses heartbeats once its disk has finished nothing for an election timeout, each time", () => {
+  const beats = (count: number, between = (): unknown => undefined): unknown[] =>
+    Array.from({ length: count }, () => {
+      bench.now += 250;
+      between();
+      const [answer] = bench.send(heartbeat);
+      return answer?.["code"] ?? "ok";
+    });
+  let number = 1;
+  const beginWrite = (): unknown => bench.line([{ op: "incoming", slots: [0], stamp: [1, ++number] }]);
+  for (let round = 0; round < 2; round++) {
+    expect(beats(6), "idle").not.toContain("OVERLOADED");
+    beginWrite();
+    expect(beats(6), "hanging").toEqual(["ok", "ok", "ok", "ok", "OVERLOADED", "OVERLOADED"]);
+    expect(
+      beats(6, () => [bench.sync(), beginWrite()]),
+      "busy",
+    ).not.toContain("OVERLOADED");
+    bench.sync();
+  }
+});

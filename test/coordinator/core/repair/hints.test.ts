@@ -53,3 +53,16 @@ test("slots whose repair fails each time do not block the others", () => {
     [4, 0],
   ]);
 });
+
+test("a node lags since its first missed write, and anew after it had everything", () => {
+  let now = 1;
+  const behind = new Hints(() => now);
+  for (const start of [1, 11]) {
+    for (now = start; now < start + 3; now++) behind.recordMissed(C, now, [3, now]);
+    for (let slot = start; slot < start + 3; slot++) {
+      expect(behind.lag(C)).toMatchObject({ since: start });
+      behind.take(C, slot);
+      behind.clear(C, slot);
+    }
+  }
+});

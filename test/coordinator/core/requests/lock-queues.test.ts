@@ -3,6 +3,7 @@ import { expect, test } from "vitest";
 import { LockQueues } from "../../../../coordinator/core/requests/lock-queues.ts";
 import { LOCK_POLL_MS, LOCK_QUEUES_BYTES_MAX } from "../../../../shared/limits.ts";
 import { Timers } from "../../../../shared/timers.ts";
+import { permutations } from "../../../models/subsets.ts";
 
 /** Waiter n is on connection n, and has the name `n`. */
 function bench() {
@@ -64,12 +65,47 @@ test.each(["leaves", "disconnects", "stalls"])("a waiter that %s holds nobody up
   expect(told().at(-1)).toBe("2 tries");
 });
 
-test("past their memory, the queues refuse further waiters, until those have gone", () => {
-  const { wait, pass } = bench();
-  const fill = (): void => {
-    for (let client = 0; client < LOCK_QUEUES_BYTES_MAX / 1_000; client++) wait(client, 1, "k".repeat(1_000));
-  };
-  expect(fill).toThrow("too many clients wait");
-  pass(1_100);
-  expect(() => wait(1)).not.toThrow();
+test.each(["leaves", "disconnects", "stalls", "gets the lock", "moves to another connection, and stalls"])(
+  "past their memory, the queues refuse waiters, and each one that %s frees all of its own",
+  (how) => {
+    const { queues, wait, pass } = bench();
+    const key = "k".repeat(50_000);
+    const fill = (): number => {
+      for (let client = 0; ; client++)
+        try {
+          wait(client, 1, key);
+        } catch (error) {
+          expect(error).toMatchObject({ code: "OVERLOADED" });
+          return client;
+        }
+    };
+    const taken = fill();
+    expect((taken * key.length) / LOCK_QUEUES_BYTES_MAX).toBeCloseTo(1, 1);
+    for (let client = 0; client < taken; client++) {
+      const waiter = String(client);
+      if (how === "leaves") wait(client, 0, key);
+      if (how === "disconnects") queues.disconnected(client);
+      if (how === "gets the lock") queues.written(key, waiter);
+      if (how.startsWith("moves")) queues.wait(taken + client, { id: 0, op: "waitlock", key, waiter, waitMs: 1 });
+    }
+    if (how.endsWith("stalls")) pass(1_100);
+    expect(fill()).toBe(taken);
+  },
+);
+
+test("waiters try in the order of their tickets, in whichever order they have arrived", () => {
+  for (const tickets of permutations([1, 2, 3, 4])) {
+    const { queues, wait, told } = bench();
+    wait(0);
+    queues.written("job", "0");
+    queues.wait(9, { id: 0, op: "waitlock", key: "job", waiter: "9", waitMs: LOCK_POLL_MS, ticket: 0 });
+    for (const ticket of tickets)
+      queues.wait(ticket, { id: 0, op: "waitlock", key: "job", waiter: String(ticket), waitMs: LOCK_POLL_MS, ticket });
+    told();
+    for (const holder of [9, 1, 2, 3]) {
+      queues.written("job", String(holder));
+      queues.written("job", null);
+    }
+    expect(told()).toEqual(["1 tries", "2 tries", "3 tries", "4 tries"]);
+  }
 });

@@ -22,18 +22,23 @@ async function writes(count: number, keys = 1): Promise<void> {
     await harness.settled(harness.engine.append([write(`key-${n % keys}`, value(n, TEXT))]));
 }
 
-async function checkpointed(): Promise<void> {
-  while (harness.engine.counters.checkpoints.count === 0) await new Promise((resolve) => setImmediate(resolve));
+async function checkpointed(count = 1): Promise<void> {
+  while (harness.engine.counters.checkpoints.count < count) await new Promise((resolve) => setImmediate(resolve));
 }
 
 test.each([
   { why: "size of the memtable", limits: { memtableBytesMax: RECORDS * TEXT.length }, keys: RECORDS },
   { why: "size of the log", limits: { walBytesMax: RECORDS * TEXT.length }, keys: 1 },
   { why: "number of records in the log", limits: { walRecordsMax: RECORDS }, keys: 1 },
-])("a checkpoint begins because of the $why", async ({ limits, keys }) => {
+])("a checkpoint begins because of the $why, which then counts from zero", async ({ limits, keys }) => {
   await open(limits);
-  await writes(RECORDS, keys);
-  await checkpointed();
+  for (const count of [1, 2]) {
+    await writes(RECORDS, keys);
+    await checkpointed(count);
+    await writes(RECORDS / 4, keys);
+    await harness.engine.checkpointed();
+    expect(harness.engine.counters.checkpoints.count).toBe(count);
+  }
   expect(harness.reported.failures).toEqual([]);
 });
 
