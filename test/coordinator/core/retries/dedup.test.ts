@@ -107,3 +107,32 @@ test("C8: an attempt is a retry if the client says so, and so are all attempts a
   remembered.end("a", { type: "error", error: FAILED });
   expect(remembered.begin("a", 2, false)).toBe("retry");
 });
+
+test("C8: every kind of outcome survives the growth of the table, and a rotation", () => {
+  const remembered = new DedupTable(7);
+  const outcomeOf = (n: number): WriteOutcome | "begun" | "waits" => {
+    const plain = { type: "written", version: [n + 1, 2 ** 40 + n] } as const;
+    const longest = { previous: "v".repeat(64) };
+    return ([plain, { ...plain, answer: longest }, { ...plain, replicas: [] }, "waits", "begun"] as const)[n % 5]!;
+  };
+  const ids = Array.from({ length: 1_100 }, (_, n) => `${"語".repeat(n % 60)}${n}`);
+  for (const [n, id] of ids.entries()) {
+    const outcome = outcomeOf(n);
+    remembered.begin(id, 0, false);
+    if (outcome !== "waits") remembered.end(id, outcome === "begun" ? { type: "error", error: FAILED } : outcome);
+  }
+  const found = ids.map((id) => begin(remembered, id, OPERATIONS_REMEMBERED_MS + 1));
+  expect(found).toEqual(ids.map((_, n) => outcomeOf(n)));
+});
+
+test("C8: all retries that wait get the outcome, and one whose answer is too long to keep has to search", () => {
+  const remembered = new DedupTable(7);
+  const long: WriteOutcome = { type: "written", version: [1, 1], answer: { previous: "v".repeat(65) } };
+  const received: WriteOutcome[] = [];
+  remembered.begin("a", 0, false);
+  for (let retry = 0; retry < 3; retry++) remembered.join("a", (outcome) => void received.push(outcome));
+  remembered.end("a", long);
+  expect(remembered.begin("a", 1, false)).toBe("retry");
+  remembered.end("a", written(2));
+  expect(received).toEqual([long, long, long]);
+});

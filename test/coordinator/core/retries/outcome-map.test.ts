@@ -16,20 +16,22 @@ test("an outcome map behaves like a Map, even with very similar ids and after it
         for (const [outcome, id] of round.entries()) {
           const entry = table.find(id, fnv1a(id, salt));
           expect(entry >= 0).toBe(known.has(id));
-          if (entry < 0) table.add(id, fnv1a(id, salt), outcome);
-          else table.put(entry, outcome);
+          if (entry < 0) table.add(id, fnv1a(id, salt), -1);
+          table.put(entry < 0 ? table.size - 1 : entry, outcome, outcome + 1);
           known.set(id, outcome);
         }
         expect(table.size).toBe(known.size);
         for (const [id, outcome] of known) {
           const entry = table.find(id, fnv1a(id, salt));
           expect(table.outcomeOf(entry)).toBe(outcome);
+          expect(table.epochOf(entry)).toBe(outcome + 1);
           expect(table.idOf(entry)).toBe(id);
         }
         table.clear();
         for (const id of known.keys()) expect(table.find(id, fnv1a(id, salt))).toBe(-1);
       }
     }),
-    { numRuns: 5 },
+    // A fault of its growth needs hundreds of ids, which take long to shrink.
+    { numRuns: 5, endOnFailure: true },
   );
 });

@@ -1,9 +1,11 @@
 import { describe, expect, test } from "vitest";
 import {
+  answerAgain,
   applyUpdate,
   type Change,
   type Current,
   expiryOf,
+  isExpired,
   lifetimeOf,
 } from "../../../../coordinator/core/sequencer/apply-update.ts";
 import type { RequestOf, UpdateName } from "../../../../shared/protocol/operations.ts";
@@ -127,4 +129,44 @@ describe("append", () => {
 test("a TTL that is read within the same millisecond is not longer than it was set", () => {
   const expiresAt = expiryOf({ ttlMs: 10_000 }, TIME + 0.2);
   expect(lifetimeOf({ expiresAt }, TIME + 0.3)).toEqual({ expiresAt, ttlMs: 10_000 });
+});
+
+test.each<[string, WireValue | null, WireValue, WireValue]>([
+  ["ASCII", "12345678", "90", "901"],
+  ["a new key", null, "1234567890", "12345678901"],
+  ["Japanese", "日本", "語x", "語é"],
+  ["emoji", "😀😀", "é", "語"],
+  ["bytes", { base64: "////////////" }, "a", "ab"],
+])("an append may fill a value up to its last byte, with %s", (_what, value, fitting, larger) => {
+  const appended = apply<"append">(holding(value), { op: "append", value: fitting });
+  expect(appended).toMatchObject({ type: "write", answer: { bytes: NOW.valueBytesMax } });
+  expect(apply<"append">(holding(value), { op: "append", value: larger })).toMatchObject(refused("TOO_LARGE"));
+});
+
+test.each([
+  [2n ** 63n - 1n, 1n],
+  [-(2n ** 63n), -1n],
+])("a counter reaches %s, can leave it, and cannot pass it", (end, step) => {
+  const add = (value: bigint, by: bigint): Change =>
+    apply<"increment">(holding(String(value)), { op: "increment", by: String(by) });
+  expect(add(end - step, step)).toMatchObject(written(String(end)));
+  expect(add(end, -step)).toMatchObject(written(String(end - step)));
+  expect(add(end, step)).toMatchObject({ error: { details: { reason: "overflow" } } });
+  expect(add(end + step, -step)).toMatchObject(refused("NOT_A_NUMBER"));
+});
+
+test("a value has expired from the millisecond of its expiry on, and has a TTL until then", () => {
+  expect([0, TIME + 1, TIME].map((expiresAt) => isExpired({ expiresAt }, TIME))).toEqual([false, false, true]);
+  expect(lifetimeOf({ expiresAt: TIME + 1 }, TIME + 0.5)).toEqual({ expiresAt: TIME + 1, ttlMs: 1 });
+});
+
+test.each<[Asked<"delete"> | Asked<"increment"> | Asked<"append"> | Asked<"expire">]>([
+  [{ op: "delete" }],
+  [{ op: "increment" }],
+  [{ op: "append", value: "語" }],
+  [{ op: "expire", ttlMs: 5 }],
+])("the retry of %j gets the first answer again, from the value that it has written", (asked) => {
+  const request = { id: 1, key: "k", ...asked } as RequestOf<UpdateName>;
+  const { content, answer = {} } = applyUpdate(holding("41", TIME + 9), request, NOW) as Change & { type: "write" };
+  expect(answerAgain(request, content, TIME)).toEqual(answer);
 });
