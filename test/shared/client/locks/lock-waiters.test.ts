@@ -43,3 +43,18 @@ test("a waiter that gives up or is aborted leaves the queue", async () => {
   await lock.release();
   await (await kv.lock("job")).release();
 });
+
+test("waiters that give up behind the first few take no place with them", async () => {
+  const kv = await cluster.connect(PATIENT);
+  const lock = await kv.lock("job", WAIT);
+  const stop = new AbortController();
+  const pass = async (options: object): Promise<void> => await (await kv.lock("job", options)).release();
+  const crowd = (options: object) => Array.from({ length: 6 }, () => pass(options));
+  const early = crowd(WAIT);
+  const leaving = Promise.allSettled([...crowd({ ...WAIT, signal: stop.signal }), ...crowd({ waitMs: 1 })]);
+  const late = crowd(WAIT);
+  stop.abort();
+  expect(new Set((await leaving).map(({ status }) => status))).toEqual(new Set(["rejected"]));
+  await lock.release();
+  await Promise.all([...early, ...late]);
+});
