@@ -15,6 +15,17 @@ test("plain data has the digest of its copy, and of nothing that differs", () =>
   );
 });
 
+test("the smallest difference changes the digest, at any place", () => {
+  const numbers = [0, -0, 1, 1 + Number.EPSILON, Number.NaN, Infinity, 1n, 2n ** 64n, 2n ** 64n + 1n];
+  const texts = ["", "1", "a", "A", "a ", "null", "\u00e9", "e\u0301", "\ud800", "\ud801"];
+  const dates = [0, 1, 1_000, 86_400_000, Number.NaN].map((ms) => new Date(ms));
+  const shapes = [[], {}, [[]], [[], []], [[[]]], [undefined], [1, 2], [2, 1], { a: undefined }, { a: 1 }, { b: 1 }];
+  const values = [undefined, null, true, false, new Date(0).toISOString(), ...numbers, ...texts, ...dates, ...shapes];
+  const places = [(value: unknown) => value, (value: unknown) => [0, value], (value: unknown) => ({ a: { value } })];
+  for (const place of places)
+    expect(new Set(values.map((value) => digestOfPlainData(place(value)))).size).toBe(values.length);
+});
+
 test("whatever may hide a difference has no digest", () => {
   const cycle: unknown[] = [];
   cycle.push(cycle, cycle);
