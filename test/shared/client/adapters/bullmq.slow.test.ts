@@ -185,6 +185,16 @@ test("a job's log is not listed for each line", async () => {
   expect(await backend.getJobLogs(id, 0, -1, true)).toEqual({ logs: ["e", "f"], count: 2 });
 });
 
+test("concurrent trims leave each job's log at its own latest limit", async () => {
+  const backend = bullmqBackend(kv)("trims", {});
+  const limitsOfJobs = [[3], [3], [3, 1], [2, 2], [3, 2, 1]];
+  const ids = await Promise.all(limitsOfJobs.map(() => backend.addJob(JOB, undefined)));
+  for (const line of "abcd") await Promise.all(ids.map((id) => backend.addLog(id, line)));
+  await Promise.all(ids.flatMap((id, at) => limitsOfJobs[at]!.map((keep) => backend.addLog(id, "new", keep))));
+  const logs = await Promise.all(ids.map(async (id) => (await backend.getJobLogs(id, 0, -1, true)).logs.join(" ")));
+  expect(logs).toEqual(["c d new", "c d new", "new", "new new", "new"]);
+});
+
 test("an idle worker starts a new job without reading it", async () => {
   const other = await cluster.connect(PATIENT);
   const worker = bullmqBackend(other)("quick", {}, { blocking: true });

@@ -1,5 +1,6 @@
 // An aborted signal fires no further event. So each call has to check it when it begins, and again
 // before each of its later requests.
+import { PassThrough } from "node:stream";
 import { describe, expect, test } from "vitest";
 import type { KvClient } from "../../../../shared/client/client.ts";
 import { SCAN_LIMIT_DEFAULT } from "../../../../shared/limits.ts";
@@ -51,6 +52,7 @@ const CALLS: Record<string, (given: Given) => Promise<unknown>> = {
   "users.find": ({ users, signal }) => users.find("email", { email: "a" }, { signal }),
   "users.insert": ({ users, signal }) => users.insert(NEW, { signal }),
   "users.insertMany": ({ users, signal }) => users.insertMany([NEW], { signal }),
+  "users.insertMany from a silent stream": ({ users, signal }) => users.insertMany(new PassThrough(), { signal }),
   "users.put": ({ users, signal }) => users.put(NEW, { signal }),
   "users.update": ({ users, signal }) => users.update("a", { email: "b" }, { signal }),
   "users.upsert": ({ users, signal }) =>
