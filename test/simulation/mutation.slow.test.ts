@@ -2,7 +2,7 @@
 // simulator to notice, in a scripted scenario or in random runs. mutants/table.ts plants the bugs,
 // and scenarios/planted-bugs.ts says how each one is found.
 //
-// Random runs begin at `SEED` (support/seed.ts).
+// Scripts and random runs begin at `SEED` (support/seed.ts).
 //
 // Some rules protect against the same fault. Then a run without one of them is still correct, and
 // only a run without both can fail:
@@ -25,8 +25,8 @@ import { SCRIPTS } from "./scripts/all.ts";
 import { runScript } from "./scripts/script.ts";
 import { LONG, variants } from "../support/long.ts";
 
-/** Fresh seeds show that a script does not depend on lucky latencies. */
-const SCRIPT_SEEDS = LONG ? 2 : 1;
+/** For each script. Fresh seeds show that a script does not depend on lucky latencies. */
+const SCRIPT_SEEDS = Number(process.env["PROGRAMS"] ?? (LONG ? 2 : 1));
 /** A rarer bug needs a script. Random runs search for those with a script only in the long run. */
 const QUICK_HIT_RATE_MIN = 0.1;
 
@@ -37,14 +37,17 @@ test("every planted bug has a script or a high hit rate, and every script has a 
   expect(PLANTED_BUGS.map(({ name }) => name)).toEqual(expect.arrayContaining(Object.keys(SCRIPTS)));
 });
 
+// A failure does not end the test, so that it shows all the seeds that fail.
 describe("a scripted scenario", () => {
   for (const { name, without, meaning } of PLANTED_BUGS) {
     const script = SCRIPTS[name];
     if (!script) continue;
     test(`without ${name}, ${meaning}`, async () => {
       for (let seed = SEED; seed < SEED + SCRIPT_SEEDS; seed++) {
-        expect(await runScript(script, seed, []), `seed ${seed} with the rule`).toEqual(script.withRule);
-        expect(await runScript(script, seed, without), `seed ${seed} without the rule`).toEqual(script.withoutRule);
+        const replay = `SEED=${seed} npm test -- simulation/mutation -t "scenario without ${name},"`;
+        const observe = (rules: readonly string[]) => runScript(script, seed, rules).catch((error: unknown) => error);
+        expect.soft(await observe([]), `with the rule: ${replay}`).toEqual(script.withRule);
+        expect.soft(await observe(without), `without the rule: ${replay}`).toEqual(script.withoutRule);
       }
     });
   }
