@@ -2,18 +2,19 @@
 import { OneOffBackup } from "../../../coordinator/backup/one-off.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import { KvError } from "../../../shared/errors.ts";
+import { constantId } from "../mutants/thresholds.ts";
 import { finderOf, MemorySink } from "../workloads/memory-sink.ts";
 import { withClient } from "./client-library.ts";
-import { expirySweep, type ScriptedCluster, type Scripts, step } from "./script.ts";
+import { A, expirySweep, opsIn, type Script, type ScriptedCluster, type Scripts, step } from "./script.ts";
 
 /** One partition, so that a failed listing has no other slot to continue with. */
 const PREFIX = "orders~";
 const PUTS_AT_ONCE = 100;
 
 /** @param bytesOf The size of each value, in the order of the keys. */
-function fill(cluster: ScriptedCluster, keys: number, bytesOf: (index: number) => number): void {
+function fill(cluster: ScriptedCluster, keys: number, bytesOf: (index: number) => number, prefix = PREFIX): void {
   const put = (index: number) =>
-    cluster.send({ op: "put", key: PREFIX + String(index).padStart(5, "0"), value: "x".repeat(bytesOf(index)) });
+    cluster.send({ op: "put", key: prefix + String(index).padStart(5, "0"), value: "x".repeat(bytesOf(index)) });
   for (let start = 0; start < keys; start += PUTS_AT_ONCE)
     for (const answer of Array.from({ length: PUTS_AT_ONCE }, (_, index) => put(start + index))) answer();
 }
@@ -26,7 +27,7 @@ function narrow(cluster: ScriptedCluster, bytesPerMs: number): void {
 /** @returns the number of orders in the backup, or the code of its error */
 function backUp(cluster: ScriptedCluster, limitMs = 300_000): Promise<unknown> {
   const sink = new MemorySink();
-  const count = (): number => Object.keys(sink.marked).filter((key) => key.startsWith(PREFIX)).length;
+  const count = (): number => Object.keys(sink.marked).filter((key) => key.includes(PREFIX)).length;
   const run = (kv: KvClient): Promise<unknown> => {
     const backup = new OneOffBackup(sink); // on the virtual clock
     cluster.world.timers.after(limitMs, () => backup.cancel(new KvError("TIMEOUT", "the backup has not ended")));
@@ -34,6 +35,31 @@ function backUp(cluster: ScriptedCluster, limitMs = 300_000): Promise<unknown> {
   };
   return withClient(cluster, run, 600_000);
 }
+
+/**
+ * Each round lists one more order, and then fails. Until the last order, the slot before them fails
+ * in every round, as it does while a page that has timed out still fills the link.
+ */
+const BEHIND_A_FAILING_SLOT: Script = {
+  members: 1,
+  thresholds: { [constantId("shared/limits.ts", "PAGE_KEYS_UNDER_LOAD")]: 1 },
+  run(cluster) {
+    const prefixes = Array.from({ length: 500 }, (_, shop) => `${shop}/${PREFIX}`);
+    const prefix = prefixes.find((candidate) => cluster.slotOf(candidate) === 1)!;
+    fill(cluster, 100, () => 1, prefix);
+    let isListed = false;
+    let pages = 0;
+    cluster.drop((passing) => {
+      isListed ||= passing.from === A && JSON.stringify(passing.message).includes(`${prefix}00099`);
+      if (isListed || !step("list")(passing) || expirySweep(passing)) return false;
+      const [first] = opsIn(passing.message).find(({ op }) => op === "list")!["slots"] as number[];
+      return first === 0 || (first === 1 && ++pages % 2 === 0);
+    });
+    return backUp(cluster);
+  },
+  withRule: 100,
+  withoutRule: "NO_QUORUM",
+};
 
 export const NARROW_LINK_SCRIPTS: Scripts = {
   W15: {
@@ -71,6 +97,9 @@ export const NARROW_LINK_SCRIPTS: Scripts = {
     withRule: 3_000,
     withoutRule: "NO_QUORUM",
   },
+
+  "W15-behind": BEHIND_A_FAILING_SLOT,
+  "W15-joined": BEHIND_A_FAILING_SLOT,
 
   // The link is wide, but far. Four lost listings cost 2.4 s, and twenty full pages 2 s.
   "W15-recovered": {
