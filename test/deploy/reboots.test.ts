@@ -1,13 +1,17 @@
-// The shipped three machines on one core, under calls with default options. Unlike other tests,
-// these depend on the machine's speed: an idle core has to be enough for a takeover.
+// The shipped three machines on one core, under steady calls. All timeouts are patient, and the
+// pauses are only printed. simulation/failover-errors.slow.test.ts judges the default timeouts, and
 // simulation/closed-journals.slow.test.ts counts the work of a handover.
-import { expect } from "vitest";
+import { expect, onTestFinished } from "vitest";
+import { RedisServer } from "../../coordinator/redis/server.ts";
 import { connect, type KvClient } from "../../shared/client/client.ts";
+import { parseAddress } from "../../shared/model/address.ts";
+import { TokenSet } from "../../shared/net/auth.ts";
 import { libraryOf } from "../bench/systems/library.ts";
 import { type Caller, EVERYDAY_CALLS } from "../simulation/workloads/everyday-calls.ts";
 import { Authority } from "../support/certificates.ts";
 import { redisCounter, type Report, restCounter, SteadyCalls } from "../support/load/steady-calls.ts";
 import { longTest } from "../support/long.ts";
+import { PATIENT } from "../support/patient.ts";
 import { type Machine, Machines, TOKEN, unitsOf } from "../support/processes/machines.ts";
 import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
 import { buildRelease, hasReleases, PREVIOUS_RELEASE } from "../support/processes/release.ts";
@@ -31,6 +35,16 @@ async function libraryCallers(kv: KvClient): Promise<Record<string, Caller>> {
   return callers;
 }
 
+/** `./runtime redis` gives each operation only ten seconds. @returns its port */
+async function startPatientRedis({ coordinators, tls }: Machines): Promise<number> {
+  const credentials = { token: TOKEN, tls };
+  const kv = await connect(coordinators, { ...PATIENT, ...credentials });
+  const security = { credentials, tokens: new TokenSet({ admin: [TOKEN], read: [] }), insecure: false };
+  const server = await RedisServer.start({ host: "127.0.0.1", port: 0, kv, security, log: console.warn });
+  onTestFinished(() => server.stop().then(() => kv.close()));
+  return parseAddress(server.address).port;
+}
+
 function printed(event: string, { calls, longestMs, errors }: Report): readonly string[] {
   console.log(`${event}: ${errors.length} of ${calls} calls failed, and the longest took ${longestMs} ms`);
   return errors;
@@ -39,26 +53,29 @@ function printed(event: string, { calls, longestMs, errors }: Report): readonly 
 longTest("no call fails while each machine reboots, or when the leader's machine dies", async () => {
   using authority = new Authority();
   const machines = await Machines.start(folder, authority);
-  await machines.startRedis();
+  const redisPort = await startPatientRedis(machines);
   const credentials = { token: TOKEN, tls: machines.tls };
-  await using kv = await connect(machines.coordinators, credentials);
-  await using lock = await kv.lock("held");
+  await using kv = await connect(machines.coordinators, { ...PATIENT, ...credentials });
+  await using lock = await kv.lock("held", { ttlMs: PATIENT.timeoutMs });
   const rest = { ...credentials, port: machines.portOf("http") };
   await using calls = new SteadyCalls({
     ...(await libraryCallers(kv)),
     REST: restCounter(rest),
-    Redis: redisCounter({ ...credentials, port: machines.portOf("redis") }),
+    Redis: redisCounter({ ...credentials, port: redisPort }),
   });
 
   const restart = async (event: string, machine: Machine, stop: () => Promise<unknown>): Promise<Machine> => {
     rest.port = machines.portOf("http", machine === 2 ? 1 : 2);
     await calls.afterRounds(BOOT_ROUNDS);
     expect((await calls.report()).errors).toEqual([]);
+    const before = await machines.status();
     await stop();
     await calls.afterRounds(BOOT_ROUNDS);
     await Promise.all(unitsOf(machine).map((unit) => machines.start(machine, unit)));
     const leader = await machines.wait();
     expect(printed(`${event} of db${machine}`, await calls.report())).toEqual([]);
+    const hasLed = before.leader?.address === machines.coordinators[machine - 1];
+    expect((await machines.status()).epoch - before.epoch, "elections").toBe(hasLed ? 1 : 0);
     return leader;
   };
 
@@ -79,8 +96,10 @@ longTest("the rolling upgrade from the previous release fails no call of a new c
   const release = buildRelease(PREVIOUS_RELEASE);
   const machines = await Machines.start(folder, authority, release);
   const credentials = { token: TOKEN, tls: machines.tls };
-  await using kv = await connect(machines.coordinators, credentials);
-  await using old = await (await libraryOf(".", release)).connect(machines.coordinators, credentials);
+  await using kv = await connect(machines.coordinators, { ...PATIENT, ...credentials });
+  await using old = await (
+    await libraryOf(".", release)
+  ).connect(machines.coordinators, { ...PATIENT, ...credentials });
   await using calls = new SteadyCalls(await libraryCallers(kv));
   await using oldCalls = new SteadyCalls(await libraryCallers(old.prefix("old:")));
 

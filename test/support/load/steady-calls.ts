@@ -8,6 +8,7 @@ import { connect } from "node:tls";
 import type { TlsMaterial } from "../../../shared/net/sockets.ts";
 import { replies } from "../../coordinator/redis/talk.ts";
 import type { Caller } from "../../simulation/workloads/everyday-calls.ts";
+import { PATIENT } from "../patient.ts";
 import { until } from "../polling.ts";
 
 const ROUND_MS = 200;
@@ -78,9 +79,10 @@ export interface Endpoint {
 
 /** Increments a counter over REST. A redirect is an error. */
 export function restCounter(endpoint: Endpoint): Caller {
-  const ask = async (method: string, path: string): Promise<number> => {
+  const ask = async (method: string, route: string): Promise<number> => {
     const { port, token, tls } = endpoint;
     const headers = { authorization: `Bearer ${token}` };
+    const path = `${route}?timeoutMs=${PATIENT.timeoutMs}`;
     const sent = request({ host: "127.0.0.1", port, method, path, headers, agent: false, ...tls }).end();
     const [response] = (await once(sent, "response")) as [IncomingMessage];
     const body = await text(response);

@@ -33,7 +33,6 @@ export class Machines {
   /** The options of every process. Empty with HOLDFAST_SECRETS. */
   #security: readonly string[];
   #environment: readonly string[] = [];
-  #coordinatorFlags: readonly string[] = [];
   readonly #running = new Map<string, NodeProcess>();
 
   private constructor(folder: string, firstPort: number, authority: Authority) {
@@ -52,14 +51,13 @@ export class Machines {
     return machines;
   }
 
-  /** With the folder as HOLDFAST_SECRETS, and an election timeout that no stall reaches. */
+  /** With the folder as HOLDFAST_SECRETS. */
   static async startWithSecrets(folder: string, authority: Authority): Promise<Machines> {
     const machines = new Machines(folder, await freePortRange(PORTS), authority);
     for (const [name, pem] of Object.entries(machines.tls))
       fs.writeFileSync(path.join(folder, `${name}.pem`), pem, { mode: 0o600 });
     machines.#security = [];
     machines.#environment = ["env", `HOLDFAST_SECRETS=${folder}`];
-    machines.#coordinatorFlags = PATIENT_FLAGS;
     await machines.#boot();
     return machines;
   }
@@ -136,7 +134,7 @@ export class Machines {
     const ports = `--port ${this.portOf("coordinator", machine)} --http ${this.portOf("http", machine)}`;
     const own = `serve ${ports} --cluster-file db${machine}/cluster.json${machine === 1 ? " --create" : ""}`;
     const nodes = ([1, 2, 3] as const).map((other) => `127.0.0.1:${this.portOf("node", other)}`);
-    return this.#serve("runtime", [[own, ...nodes].join(" --join "), ...this.#coordinatorFlags].join(" "));
+    return this.#serve("runtime", [[own, ...nodes].join(" --join "), ...PATIENT_FLAGS].join(" "));
   }
 
   #serve(program: "node_server" | "runtime", line: string): NodeProcess {
