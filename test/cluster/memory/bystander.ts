@@ -2,6 +2,7 @@
 // requests are large enough to count against the memory budgets.
 import { expect } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
+import type { KvError } from "../../../shared/errors.ts";
 import { request } from "../../coordinator/redis/talk.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { ask, open, type Site } from "./site.ts";
@@ -9,8 +10,8 @@ import { ask, open, type Site } from "./site.ts";
 const VALUE = `${"b".repeat(20_000)}the end`;
 
 export interface Bystander extends AsyncDisposable {
-  /** Writes and reads at each port. @throws if it is refused for memory, or disconnected */
-  useAllPorts(): Promise<void>;
+  /** Writes and reads at each port. @returns the first wrong reply, or "" after a disconnect */
+  useAllPorts(): Promise<string | undefined>;
 }
 
 export async function bystanderAt({ addresses, tokens }: Site): Promise<Bystander> {
@@ -24,9 +25,15 @@ export async function bystanderAt({ addresses, tokens }: Site): Promise<Bystande
   const batch = `POST /batch?timeoutMs=60000 HTTP/1.1\r\nHost: localhost\r\n${fields}\r\n\r\n${body}`;
   return {
     useAllPorts: async () => {
-      expect(await ask(redis, commands, "+PONG")).toContain("the end");
-      expect(await ask(http, batch, "}\n")).toContain("the end");
-      expect((await kv.get("post"))?.text()).toBe(VALUE);
+      const ofRedis = await ask(redis, commands, "+PONG");
+      if (!ofRedis.includes("the end")) return ofRedis;
+      const ofRest = await ask(http, batch, "}\n");
+      if (!ofRest.includes("the end")) return ofRest;
+      const ofLibrary = await kv.get("post").then(
+        (entry) => entry?.text() ?? "absent",
+        ({ code, message }: KvError) => `${code} ${message}`,
+      );
+      return ofLibrary === VALUE ? undefined : ofLibrary;
     },
     [Symbol.asyncDispose]: async () => {
       redis.destroy();
