@@ -17,6 +17,7 @@ import type { NodeState, NodeStatus } from "../../../shared/protocol/client-mess
 import type { OperationStatus } from "../../../shared/protocol/rebalance-messages.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { parseAddress } from "../../../shared/model/address.ts";
+import { mayBeStopped } from "../../../shared/model/unreachable.ts";
 import { readClusterFile } from "../../../shared/client/connection/cluster-file.ts";
 import { rmSync } from "../../../shared/process/stat-calls.ts";
 import type { Unopened } from "../../../shared/protocol/node-messages.ts";
@@ -351,8 +352,8 @@ export class LocalCluster {
    */
   async #members(expected: readonly RunningNode[] = []): Promise<readonly NodeStatus[] | undefined> {
     if (this.#coordinator?.server.role === "new") return [];
-    const isExpected = ({ address, state, problem }: NodeStatus): boolean =>
-      problem === undefined && isSilent(state) && expected.some((node) => node.address === address);
+    const isExpected = (member: NodeStatus): boolean =>
+      isSilent(member.state) && mayAnswerSoon(member) && expected.some(({ address }) => address === member.address);
     try {
       await using session = await this.#openLeader();
       for (let attempt = 0; ; attempt++) {
@@ -496,4 +497,9 @@ export class LocalCluster {
 
 function isSilent(state: NodeState): boolean {
   return state === "suspect" || state === "down";
+}
+
+/** A node that has just started still has the problem of the leader's last attempt to connect. */
+function mayAnswerSoon({ problem, unreachable }: NodeStatus): boolean {
+  return unreachable === undefined ? problem === undefined : mayBeStopped(unreachable);
 }
