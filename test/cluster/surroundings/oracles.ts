@@ -21,6 +21,7 @@ const IF_LOST = /Only if that data is lost for good, [^:]*:(?:,? removenode \w+ 
 const OWN_WORDS: Partial<Record<Reason, RegExp>> = {
   certificate: /certificate/,
   token: /token does not belong/,
+  "another node": /it is a storage node/,
 };
 
 const OF_NAMES: readonly Cause["kind"][] = ["wrong name", "swapped names"];
