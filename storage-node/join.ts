@@ -48,14 +48,13 @@ const BACKOFF_MS_MAX = 5_000;
 export async function joinCluster(options: JoinOptions): Promise<boolean> {
   const { addresses, log, signal } = options;
   const asked = addresses.join();
-  let lastLogged = "";
+  /** The latest failure, by the seed at which its attempt began. */
+  const failures: string[] = [];
   let first = 0;
   const onRetry = (error: Error): void => {
-    // One order of the seeds stands for all, because each gives the same failure another text.
-    if (first !== 0) return;
     const { code, message } = error as KvError;
-    if (message !== lastLogged) log.warn({ code, asked }, `cannot join yet, trying again: ${message}`);
-    lastLogged = message;
+    if (!failures.includes(message)) log.warn({ code, asked }, `cannot join yet, trying again: ${message}`);
+    failures[first] = message;
   };
   // Rotates the seeds: the first one may lead to a deposed leader in a network partition.
   const request = (attempt: number): Promise<void> => {

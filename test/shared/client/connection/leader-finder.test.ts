@@ -37,7 +37,8 @@ test("it tries the seeds in order, follows a node's hint, and stops at the leade
 });
 
 test("without a leader, it gives the reason of each address after one round", async () => {
-  const message = `no leader found. ${node}: it is a storage node; ${leader}: it is down`;
+  const reasons = [`${node}: it is a storage node`, `${leader}: it is down`];
+  const message = `no leader found. ${reasons.toSorted().join("; ")}`;
   expect(await search([node], { [leader]: down })).toMatchObject({
     error: { code: "NO_LEADER", message },
     reachable: node,
