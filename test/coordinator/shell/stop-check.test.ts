@@ -69,7 +69,8 @@ test.each(["--wait 0", "--wait 86401", "--wait 1.5", "--wait -1", "--wait 5m", "
   },
 );
 
-test("at its limit, the command names what is missing", async () => {
+// These wait in real time, so they run concurrently.
+test.concurrent("at its limit, the command names what is missing", async () => {
   expect(await runWords(["status", "--wait", "1"], { cluster: threeNodes() })).toEqual({
     status: 3,
     output: "",
@@ -77,7 +78,7 @@ test("at its limit, the command names what is missing", async () => {
   });
 });
 
-test("the command names a missing node beside the missing standby", async () => {
+test.concurrent("the command names a missing node beside the missing standby", async () => {
   const cluster = threeNodes();
   cluster.status = () => ({ ...withA({ keys: null }), standbys: [] });
   const { errors } = await runWords(["status", "--wait", "1"], { cluster });
@@ -103,12 +104,12 @@ async function waitWith(reach: () => Promise<object>): Promise<Printed> {
   return await runWords(["status", "--wait", "1"], { connect });
 }
 
-test("a standby that cannot reach a node is an obstacle", async () => {
+test.concurrent("a standby that cannot reach a node is an obstacle", async () => {
   const { errors } = await waitWith(() => Promise.resolve({ obstacles: ["cannot reach node A"] }));
   expect(errors).toContain("after 1 s, standby 127.0.0.1:7402 cannot reach node A; stop nothing");
 });
 
-test("the error gives each advice once, and the progress none", async () => {
+test.concurrent("the error gives each advice once, and the progress none", async () => {
   const cluster = threeNodes();
   const nodes = HEALTHY.nodes.slice(0, 2).map((node) => {
     const problem = unreachedText([{ who: `node ${node.id}`, address: node.address, ...TOKEN_REFUSED }]);
@@ -129,7 +130,7 @@ test("the error gives each advice once, and the progress none", async () => {
   for (const line of lines) expect(line).toBe("Waiting: cannot reach node A at 127.0.0.1:5001 (token) (and 1 more)");
 });
 
-test.each<[string, () => Promise<Session>]>([
+test.concurrent.each<[string, () => Promise<Session>]>([
   [" refuses this token", () => Promise.reject(new KvError("UNAUTHORIZED", "wrong token"))],
   [": another CA", () => Promise.reject(new KvError("NODE_UNREACHABLE", "another CA"))],
   [" does not follow this leader", () => Promise.resolve(disposable(new FakeCluster().session()))],
@@ -142,7 +143,7 @@ test.each<[string, () => Promise<Session>]>([
   expect(errors).toContain(`after 1 s, standby 127.0.0.1:7402${reason}; stop nothing`);
 });
 
-test("if the leader does not reach a standby either, the wait gives the leader's reason", async () => {
+test.concurrent("if the leader does not reach a standby either, the wait gives the leader's reason", async () => {
   const cluster = threeNodes();
   const standbyProblem = "cannot reach the standby at 127.0.0.1:7402 (certificate)";
   cluster.status = () => ({ ...HEALTHY, standbyProblem });
@@ -154,7 +155,7 @@ test("if the leader does not reach a standby either, the wait gives the leader's
   expect(errors).toContain(`after 1 s, ${standbyProblem}; stop nothing`);
 });
 
-test("a standby of 0.10.0, a certificate that expires soon, and nodes out of the shell's reach are none", async () => {
+test.concurrent("a standby of 0.10.0, a certificate that expires soon, and nodes out of the shell's reach are none", async () => {
   const printed = await waitWith(() => Promise.reject(new KvError("UNSUPPORTED_PROTOCOL", "it is older")));
   expect(printed).toMatchObject({ status: 0 });
 });
