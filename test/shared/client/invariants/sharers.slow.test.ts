@@ -5,60 +5,25 @@ import type { KvClient } from "../../../../shared/client/client.ts";
 import { CLIENT, withClient } from "../../../simulation/scripts/client-library.ts";
 import { ScriptedCluster } from "../../../simulation/scripts/script.ts";
 import { sleep } from "../../../simulation/workloads/application.ts";
-import { declared } from "../collections/users.ts";
 import { numbers } from "../transactions/stores.ts";
+import { LOOPS, startLoop, usersOf } from "./loops.ts";
 
-const usersOf = (kv: KvClient) => declared({ indexes: { all: {} } }, kv);
 const start = (): ScriptedCluster => new ScriptedCluster(1, new Set(), {});
 
-interface Feature {
-  readonly follow: (kv: KvClient, signal: AbortSignal) => AsyncIterable<unknown>;
-  readonly write: (kv: KvClient, text: string) => Promise<unknown>;
-}
-
-async function* textsOf(kv: KvClient, signal: AbortSignal): AsyncGenerator {
-  for await (const { entry } of kv.watch({ prefix: "key", signal })) yield entry?.text();
-}
-
-const FEATURES: Record<string, Feature> = {
-  watch: { follow: textsOf, write: (kv, text) => kv.put("key", text) },
-  watchQuery: {
-    follow: (kv, signal) => kv.watchQuery(async (tx) => (await tx.get("key"))?.text(), { signal }),
-    write: (kv, text) => kv.put("key", text),
-  },
-  "collection.watch": {
-    follow: (kv, signal) => usersOf(kv).watch("all", {}, { signal }),
-    write: (kv, text) => usersOf(kv).put({ id: "a", text }),
-  },
-  "stream.read": {
-    follow: (kv, signal) => kv.stream("log").read({ after: 0, signal }),
-    write: (kv, text) => kv.stream("log").add(text),
-  },
-};
-
-test.each(Object.entries(FEATURES))("a loop of %s outlives its siblings, also in a reconnect", async (_, feature) => {
+test.each(Object.entries(LOOPS))("a loop of %s outlives its siblings, also in a reconnect", async (_, feature) => {
   const cluster = start();
   await withClient(cluster, async (kv) => {
     await usersOf(kv).prepare();
-    const join = () => {
-      const stop = new AbortController();
-      const loop = { latest: "", leave: () => (stop.abort(), ended) };
-      const ended: Promise<void> = (async () => {
-        for await (const item of feature.follow(kv, stop.signal)) loop.latest = JSON.stringify([item]);
-      })();
-      return loop;
-    };
-    let older = join();
+    let older = startLoop(kv, feature);
     for (const [round, leavesAfterMs] of [0, 0, 1, 1, 2, 3, 5, 8, 20, 50].entries()) {
-      const newer = join();
+      const newer = startLoop(kv, feature);
       if (round > 0) await sleep(100);
       if (round > 1) for (const connection of cluster.world.network.connectionsOf(CLIENT)) connection.break();
       await sleep(leavesAfterMs);
       const [leaving, staying] = round % 2 === 0 ? [older, newer] : [newer, older];
       await leaving.leave();
       await feature.write(kv, `round ${round}`);
-      for (let waits = 0; waits < 100 && !staying.latest.includes(`round ${round}`); waits++) await sleep(50);
-      expect(staying.latest).toContain(`round ${round}`);
+      await staying.expectToSee(`round ${round}`);
       older = staying;
     }
     await older.leave();
