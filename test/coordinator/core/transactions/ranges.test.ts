@@ -1,7 +1,7 @@
 // R2, R3: which changes of a range make a commit fail, at each point of its validation.
 import { expect, test } from "vitest";
 import { rangeVersion } from "../../../../shared/protocol/range-check.ts";
-import { resultOf, ScriptedCluster, step, writes } from "../../../simulation/scripts/script.ts";
+import { expirySweep, resultOf, ScriptedCluster, step, writes } from "../../../simulation/scripts/script.ts";
 import { journalNames } from "../../../../shared/model/journal.ts";
 
 /** The range is from `b` to `語`, and has only `c`. `+` puts a key, and `-` deletes it. */
@@ -62,4 +62,21 @@ test("every range of a commit counts, also beyond those that are listed together
     cluster.world.runFor(20);
     expect(commit(), key).toBe("ok");
   }
+});
+
+test.each([
+  ["a cluster", {}],
+  ["an embedded store", { alone: true, members: 1, copies: 1 }],
+])("on %s, a key leaves its range when it expires, and not when it is swept", (_where, setup) => {
+  const cluster = new ScriptedCluster(1, new Set(), { slots: 4, ...setup });
+  cluster.drop(expirySweep);
+  const results = [100, 900, 1_001, 1_010, 1_500].map((afterMs) => {
+    const prefix = `room ${afterMs}~`;
+    const key = `${prefix}c`;
+    const checks = [{ key: prefix, from: "", version: rangeVersion(prefix, [key]) }];
+    cluster.must({ op: "put", key, value: "1", ttlMs: 1_000 });
+    cluster.world.runFor(afterMs);
+    return resultOf(cluster.ask({ op: "atomic", checks, changes: [{ op: "put", key: "other", value: "1" }] }));
+  });
+  expect(results).toEqual(["ok", "ok", "CONDITION_FAILED", "CONDITION_FAILED", "CONDITION_FAILED"]);
 });

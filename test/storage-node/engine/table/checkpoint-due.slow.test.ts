@@ -22,8 +22,10 @@ async function writes(count: number, keys = 1): Promise<void> {
     await harness.settled(harness.engine.append([write(`key-${n % keys}`, value(n, TEXT))]));
 }
 
+/** A checkpoint is counted before its end, and until then no write can request the next one. */
 async function checkpointed(count = 1): Promise<void> {
   while (harness.engine.counters.checkpoints.count < count) await new Promise((resolve) => setImmediate(resolve));
+  await harness.engine.checkpointed();
 }
 
 test.each([
