@@ -27,14 +27,18 @@ const LARGE = "x".repeat(70_000);
 const IN_LINE = { report: true };
 
 /** Its large value is in another slot, so the node does not refuse calls for the others. */
-const JOURNALED = {
-  op: "atomic",
-  changes: [
-    { op: "put", key: KEY, value: "1" },
-    { op: "put", key: "p~1", value: "1" },
-    { op: "put", key: "other", value: LARGE },
-  ],
-};
+function journaled(cluster: ScriptedCluster): Message {
+  const taken = [KEY, "p~1", "index~1"].map((key) => cluster.slotOf(key));
+  const other = cluster.keyIn([0, 1, 2, 3].find((slot) => !taken.includes(slot))!);
+  return {
+    op: "atomic",
+    changes: [
+      { op: "put", key: KEY, value: "1" },
+      { op: "put", key: "p~1", value: "1" },
+      { op: "put", key: other, value: LARGE },
+    ],
+  };
+}
 
 function commitOf(value: string, keys = [KEY], fields: Message = {}): Message {
   return { op: "atomic", changes: keys.map((key) => ({ op: "put", key, value, ...fields })) };
@@ -187,7 +191,7 @@ export const ALONE_SCRIPTS: Scripts = {
     ...EMBEDDED,
     run(cluster) {
       const release = cluster.hold(writes({ key: "p~1" }));
-      cluster.must(JOURNALED);
+      cluster.must(journaled(cluster));
       return scanBefore(cluster, release);
     },
     withRule: ["p~1"],
@@ -198,7 +202,7 @@ export const ALONE_SCRIPTS: Scripts = {
     ...EMBEDDED,
     run(cluster) {
       const deliver = cluster.drop(writes({ key: "p~1" }));
-      cluster.must(JOURNALED);
+      cluster.must(journaled(cluster));
       const release = cluster.hold(step("list"));
       reopen(cluster);
       deliver();
@@ -225,7 +229,7 @@ export const ALONE_SCRIPTS: Scripts = {
     run(cluster) {
       cluster.put("old");
       cluster.drop(writes({ key: KEY }));
-      cluster.must(JOURNALED);
+      cluster.must(journaled(cluster));
       return followed(cluster);
     },
     withRule: [],
