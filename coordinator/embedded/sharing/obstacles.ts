@@ -5,9 +5,6 @@ import type { SharedDirectory } from "./shared-directory.ts";
 
 const WAIT_LONGER = "To wait longer, raise timeoutMs";
 
-/** A process has the lock of a shared store, but does not listen: it is leaving, or taking over. */
-export class HandoverObstacle extends KvError {}
-
 export function noAnswer(directory: SharedDirectory, pid = directory.holderPid()): KvError {
   const text = `the process that runs the store in ${directory.path}${pidText(pid)} does not answer`;
   return new KvError("LOCKED", `${text}: it is blocked, suspended, or still opening the store. ${WAIT_LONGER}`);
@@ -24,7 +21,7 @@ export function cannotStart(directory: SharedDirectory, error: KvError): KvError
   if (typeof pid !== "string" || !directory.isShared()) return error;
   const text = `the process that has locked the store in ${directory.path}${pidText(pid)} does not answer`;
   const why = "it is handing the store over, verifying or compacting it, or its socket was deleted";
-  return new HandoverObstacle("LOCKED", `${text}: ${why}. ${WAIT_LONGER}`);
+  return new KvError("LOCKED", `${text}: ${why}. ${WAIT_LONGER}`);
 }
 
 export function deleted({ path }: SharedDirectory): KvError {
