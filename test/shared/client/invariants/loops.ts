@@ -3,9 +3,9 @@ import { on, EventEmitter } from "node:events";
 import { expect } from "vitest";
 import type { KvClient } from "../../../../shared/client/client.ts";
 import { sleep } from "../../../simulation/workloads/application.ts";
-import { declared } from "../collections/users.ts";
+import { declared, type Users } from "../collections/users.ts";
 
-export const usersOf = (kv: KvClient) => declared({ indexes: { all: {} } }, kv);
+export const usersOf = (kv: KvClient): Users => declared({ indexes: { all: {} } }, kv);
 
 interface Feature {
   readonly follow: (kv: KvClient, signal: AbortSignal) => AsyncIterable<unknown>;
