@@ -3,6 +3,7 @@
 
 import { expect, test } from "vitest";
 import { HEARTBEAT_MS } from "../../../../shared/limits.ts";
+import { step } from "../../../simulation/scripts/script.ts";
 import type { SimulatedNode } from "../../../simulation/world/simulated-node.ts";
 import { World, type Message, type WorldOptions } from "../../../simulation/world/world.ts";
 import { simulateSlots } from "../../../simulation/mutants/switches.ts";
@@ -337,6 +338,54 @@ test("a node that lost its disk counts in no quorum, joins again with its id, an
   // Only B and one other node are left, so every quorum needs B.
   world.crashNode(address(5001));
   for (let index = 0; index < 20; index++) expect(read(index)).toBe(index === 7 ? "error" : "ok");
+});
+
+test.each([
+  ["is new", "D", 5009],
+  ["has lost its disk", "B", 5002],
+])("M10: whenever a node that %s asks again, it is only told that it has joined once it has", (_, node, port) => {
+  const world = cluster(67, { A: 5001, B: 5002, C: 5003 });
+  world.crashNode(address(port));
+  nodeAt(world, port).wipe();
+  world.startNode(address(port));
+  const member = () => world.coordinator!.state!.members.find(({ id }) => id === node);
+  const old = member()?.incarnation;
+  const hasJoined = (): boolean => member()?.state === "up" && member()?.incarnation !== old;
+  const told: boolean[] = [];
+  for (let ms = 0; ms < 30_000 && !hasJoined(); ms += 5) {
+    world.request({ op: "join", node, address: address(port) }, ({ done }) => void (done && told.push(hasJoined())));
+    world.runFor(5);
+  }
+  world.runFor(1_000);
+  expect(told.length).toBeGreaterThan(5);
+  expect(new Set(told)).toEqual(new Set([true]));
+});
+
+test.each([
+  ["is cancelled", { sealsMs: 6_000, greetingsMs: 3_000 }],
+  ["ends first", { sealsMs: 3_000, greetingsMs: 6_000 }],
+])("M10: a node that asks with its own disk during its removal joins if that %s", (_, lost) => {
+  const world = cluster(67, { A: 5001, B: 5002, C: 5003 });
+  const join = { op: "join", node: "B", address: address(5002) };
+  world.crashNode(address(5002));
+  const own = new Backup(world, 5002);
+  nodeAt(world, 5002).wipe();
+  world.startNode(address(5002));
+  const startMs = world.timers.now;
+  let hasOwnDisk = false;
+  world.network.intercept = (passing) => {
+    const isGreeting = hasOwnDisk && passing.to === address(5002) && "position" in passing.message;
+    const lostMs = step("seal")(passing) ? lost.sealsMs : isGreeting ? lost.greetingsMs : 0;
+    return world.timers.now < startMs + lostMs ? "lost" : undefined;
+  };
+  world.request(join, () => {});
+  world.runUntil(() => world.coordinator!.state!.operations.length > 0);
+  own.restoreTo(world, 5002);
+  hasOwnDisk = true;
+  let answer = world.ask(join);
+  for (let retries = 0; retries < 10 && answer["retryable"] === true; retries++) answer = world.ask(join);
+  expect(answer).toMatchObject({ status: "ok", done: true });
+  expect(world.coordinator!.state!.members).toContainEqual(expect.objectContaining({ id: "B", state: "up" }));
 });
 
 test("a node that lost the only copy of something may not join with the same id", () => {
