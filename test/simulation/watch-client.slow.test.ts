@@ -47,7 +47,11 @@ test("all watches share one connection, which outlives the last one for a while,
   expect(connections(cluster, FIRST)).toBe(0);
 });
 
-test("a loop that does not read is sent little more than 16 MiB, delays no other, and later gets all", async () => {
+test.each<[string, (cluster: ScriptedCluster) => void]>([
+  ["nothing", () => {}],
+  ["a reconnect", ({ world }) => world.network.connectionsOf("client").forEach((connection) => connection.break())],
+  ["a failover", ({ world }) => world.crashCoordinator(FIRST)],
+])("a loop that does not read is sent about 16 MiB, delays no other, and gets all after %s", async (_, disturb) => {
   const cluster = start();
   let sent = 0;
   cluster.drop(({ to, message }) => {
@@ -61,6 +65,8 @@ test("a loop that does not read is sent little more than 16 MiB, delays no other
     for (const key of missing) await kv.put(key, "x".repeat(512 * 1024));
     await other.waitFor(await kv.put("slow:last", "1"), { timeoutMs: 50 });
     expect(sent).toBeLessThan(40);
+    await sleep(2_500); // the connection's cursors pass the changes that it lacks (W9)
+    disturb(cluster);
     for await (const { key } of slow) if (missing.delete(key) && missing.size === 0) break;
     expect([missing.size, other.size]).toEqual([0, 1]);
   });

@@ -31,6 +31,27 @@ describe.each(STORES)("on %s", (kind) => {
 
   test("a transaction claims its keys, but only after a conflict", () => expectTurn(client()));
 
+  test.each(["commits", "only reads", "throws", "is aborted"])(
+    "a transaction that %s leaves its claim",
+    async (end) => {
+      const kv = client();
+      using spy = vi.spyOn(Session.prototype, "call");
+      const stop = new AbortController();
+      let runs = 0;
+      const work = async (tx: Transaction): Promise<void> => {
+        await tx.get("key");
+        if (++runs === 1) await untracked(() => kv.put("key", "changed"));
+        else if (end === "only reads") return;
+        else if (end === "throws") throw new Error("the function has failed");
+        else if (end === "is aborted") stop.abort();
+        tx.put("key", "own");
+      };
+      await Promise.allSettled([kv.transaction(work, { signal: stop.signal })]);
+      const requests = spy.mock.calls.map(([request]) => request).filter(({ op }) => op === "waitturn");
+      expect(requests.map((request) => ("reads" in request ? "claims" : "leaves"))).toEqual(["claims", "leaves"]);
+    },
+  );
+
   test("60 callers without a pause all get their numbers", async () => {
     const kv = client();
     const next = (): Promise<number> =>
