@@ -25,6 +25,7 @@ import { SEED } from "../../support/seed.ts";
 
 const KEYS = 1_000;
 const ZONES = ["eu-1a", "eu-1b", "eu-1c"];
+const WEIGHTS = [1, 2, 3];
 const DAMAGES = Number(process.env["DAMAGES"] ?? 3);
 /** The end of a value that `fill` writes. */
 const valueOf = (index: number): string => `xxxx ${index}`;
@@ -63,9 +64,9 @@ async function expectThreeIntactCopies(cluster: ClusterProcess): Promise<void> {
   await expectFilled(cluster, KEYS);
 }
 
-/** Later starts of its nodes have no `--zone`. */
+/** Later starts of its nodes have no `--zone`, and none has `--weight`. */
 async function clusterWithZones(): Promise<ClusterProcess> {
-  const cluster = await ClusterProcess.start({ zones: ZONES });
+  const cluster = await ClusterProcess.start({ zones: ZONES, weights: WEIGHTS });
   await expectZones(cluster);
   vi.spyOn(cluster, "zoneOf").mockReturnValue(undefined);
   return cluster;
@@ -76,10 +77,11 @@ async function expectZones(cluster: ClusterProcess): Promise<void> {
     const { nodes, zones, operations } = await cluster.call({ op: "status" });
     expect([zones?.length, operations.filter(({ phase }) => phase !== "done")]).toEqual([ZONES.length, []]);
     expect(cluster.nodeIds.map((id) => nodes.find((node) => node.id === id)?.zone)).toEqual(ZONES);
+    expect(cluster.nodeIds.map((id) => nodes.find((node) => node.id === id)?.weight)).toEqual(WEIGHTS);
   });
 }
 
-test("a node with a lost page heals beside clients and keeps its zone, and no answer is wrong", async () => {
+test("a node with a lost page heals beside clients, keeps its zone and weight, and no answer is wrong", async () => {
   const cluster = await clusterWithZones();
   await fill(cluster, KEYS);
   const load = await loadOn(cluster, FEW_CLIENTS);
@@ -200,7 +202,7 @@ longTest(
   },
 );
 
-longTest("a node with an old copy of its data starts empty, and keeps its zone", async () => {
+longTest("a node with an old copy of its data starts empty, and keeps its zone and weight", async () => {
   const cluster = await clusterWithZones();
   await whileStopped(cluster, "B", (directory) => fs.cpSync(directory, `${directory}-old`, { recursive: true }));
   await cluster.healthy();

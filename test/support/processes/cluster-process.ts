@@ -35,6 +35,8 @@ export interface ClusterOptions {
   readonly nodes?: number;
   /** Zones of the nodes, which take turns: with two of them, A and C are in the first. */
   readonly zones?: readonly string[];
+  /** Weights with which the operator adds the first nodes. Default: none. */
+  readonly weights?: readonly number[];
   /** Replicas of each key. Default: that of the program. */
   readonly rf?: number;
   /** Coordinators to start, of which one leads. Default 1. */
@@ -97,7 +99,7 @@ export class ClusterProcess {
     open.add(cluster);
     const ids = NODE_IDS.slice(0, options.nodes ?? 3);
     await Promise.all([cluster.startCoordinator(), ...ids.map((id) => cluster.startNode(id))]);
-    for (const id of ids) await cluster.addNode(id);
+    for (const [at, id] of ids.entries()) await cluster.addNode(id, options.weights?.[at]);
     if (options.rf !== undefined) await cluster.setReplica(options.rf);
     for (const name of COORDINATORS.slice(1, options.coordinators ?? 1)) await cluster.startCoordinator(name);
     await cluster.standbys((options.coordinators ?? 1) - 1);
@@ -198,8 +200,8 @@ export class ClusterProcess {
     await process.ready;
   }
 
-  async addNode(id: string): Promise<void> {
-    await this.call({ op: "addnode", node: id as NodeId, address: this.addressOf(id) });
+  async addNode(id: string, weight?: number): Promise<void> {
+    await this.call({ op: "addnode", node: id as NodeId, address: this.addressOf(id), ...(weight && { weight }) });
   }
 
   async removeNode(id: string): Promise<void> {
