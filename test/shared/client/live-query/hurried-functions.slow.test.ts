@@ -83,6 +83,12 @@ async function check(site: Site, steps: readonly Step[]): Promise<void> {
 useStore();
 useWarnings();
 
+// A read that only warns once it has its data would miss the end of such a run.
+test("every read without tx says so, although the function does not wait for it", async () => {
+  for (const read of Object.keys(READS))
+    await check(await siteOf(kv.prefix(`${read}:`)), [{ read, hasTx: false, way: "caught", after: "title" }]);
+});
+
 test("a live query is current, or says that it is not", async () => {
   let sites = 0;
   const property = fc.asyncProperty(fc.array(anyStep, { minLength: 1, maxLength: 4 }), async (steps) => {
