@@ -78,6 +78,21 @@ test("any start in any stream gives the model's messages, or an error at the fir
   await fc.assert(property, { numRuns: LONG ? 100 : 25 });
 });
 
+test("concurrent readers of one client each get their own messages, wherever they begin and end", async () => {
+  const stream = await filled(0);
+  const readers: Promise<void>[] = [];
+  for (const head of range(6)) {
+    await stream.add(head);
+    for (const after of [...range(head, 0), ...range(head, 0).toReversed()])
+      readers.push(
+        expect(take(stream.read({ after }), 6 - after)).resolves.toMatchObject(
+          range(6 - after, after + 1).map((id) => ({ id, value: id })),
+        ),
+      );
+  }
+  await Promise.all(readers);
+});
+
 test("messages of any content and size come back as they were added", async () => {
   const large = fc
     .tuple(fc.constantFrom('"', "\u0001", "語", "😀", "x"), fc.constantFrom(0.3, 0.5, 1))

@@ -11,6 +11,7 @@ import { QueueRegistry, type QueueState } from "../../../../shared/client/adapte
 import type { Committed } from "../../../../shared/client/requests/results.ts";
 import { attempt, type KvClient } from "../../../../shared/client/client.ts";
 import { KvError } from "../../../../shared/errors.ts";
+import { permutations } from "../../../models/subsets.ts";
 import { PATIENT } from "../../../support/patient.ts";
 
 let cluster: TestCluster;
@@ -285,4 +286,19 @@ test("competing processes reserve their jobs, and claim each one once, also belo
   expect(claimed.map(String).toSorted()).toEqual(ids?.toSorted());
   expect(reserve.mock.calls[0]?.[1].prefix).toBe("shop:bull:contended~");
   await Promise.all(backends.map((backend) => backend.close()));
+});
+
+test("workers are listed until they close, in whichever order they do", async () => {
+  const names = ["a", "b", "b", "c"];
+  const start = (name: string) => bullmqBackend(kv)("listed", { name }, { withBlockingConnection: true });
+  for (const order of permutations([...names.keys()])) {
+    const open = new Map(names.map((name, at) => [at, start(name)]));
+    for (const worker of open.values()) await worker.waitUntilReady();
+    for (const at of order) {
+      await open.get(at)!.close();
+      open.delete(at);
+      const [list = ""] = await bullmqBackend(kv)("listed", {}).getClientList();
+      expect((list.match(/(?<=:w:)\w+/g) ?? []).toSorted()).toEqual([...open.keys()].map((left) => names[left]));
+    }
+  }
 });
