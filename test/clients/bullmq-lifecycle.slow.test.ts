@@ -300,6 +300,11 @@ test("a listener misses no event when its buffer overflows, or when its watch ha
   expire();
   published.push(await publisher.publishEvent({ event: "during the gap" }));
   await hearAll();
+  // The catch-up may have found that one. Only a new watch brings later ones.
+  await listener.waitUntilReady();
+  expect(vi.mocked(client).watch.mock.calls).toHaveLength(2);
+  published.push(await publisher.publishEvent({ event: "after the gap" }));
+  await hearAll();
 });
 
 test("a listener gets no event twice when its watch resumes from an earlier cursor", async () => {
