@@ -273,7 +273,7 @@ test("W7: --accept-old-data expires all cursors once, and the leader drops what 
   const before = resumed();
   world.crashNode(NODE);
   node.disk = old;
-  old.apply({ type: "accept old data" });
+  old.acceptOldData();
   world.startNode(NODE);
   const after = resumed(before.cursor);
   expect([after.lines.some(isReset), after.received]).toEqual([true, ["n=1"]]);

@@ -1,6 +1,7 @@
 // Random histories end with the loss of all disks, and the operator follows "Accept old data" in
 // docs/failures.md. That gives up confirmed writes, so the simulator's checks cannot judge it.
-// Here the cluster must serve again, and have every write from before the oldest copy.
+// Here the cluster must serve again, and have every write from before the oldest copy, and every
+// one that it has confirmed since it serves again.
 import { expect, test } from "vitest";
 import { A, B, C, FIRST, ScriptedCluster, SECOND } from "../../../simulation/scripts/script.ts";
 import { replaceC } from "../../../simulation/scripts/votes.ts";
@@ -9,6 +10,7 @@ import type { SimulatedNode } from "../../../simulation/world/simulated-node.ts"
 import { LONG } from "../../../support/long.ts";
 import { SEED } from "../../../support/seed.ts";
 
+const OTHER_KEY = "other";
 const SEEDS = Array.from({ length: LONG ? 60 : 3 }, (_, index) => SEED + index);
 
 test.each(SEEDS)("N11: a cluster goes back to old copies with --accept-old-data (seed %i)", (seed) => {
@@ -35,11 +37,15 @@ test.each(SEEDS)("N11: a cluster goes back to old copies with --accept-old-data 
     world.startCoordinator(address);
   }
   world.epochs.clear(); // they are won again (W7)
+  let confirmed: string | undefined;
   for (const [address, copy] of copies) {
-    copy.apply({ type: "accept old data" });
+    copy.acceptOldData();
     cluster.node(address).disk = copy;
     world.startNode(address);
-    world.runFor(between(random, 0, 2_000));
+    world.runFor(between(random, 0, 6_000));
+    // A majority serves before the last copy is back, which may know of later epochs.
+    if (world.leader && cluster.ask({ op: "put", key: OTHER_KEY, value: address })["status"] === "ok")
+      confirmed = address;
   }
   world.runFor(10_000);
   // A write that only the newest copy has would otherwise appear later, like one in doubt.
@@ -48,6 +54,7 @@ test.each(SEEDS)("N11: a cluster goes back to old copies with --accept-old-data 
   expect(Number(value), String(value)).toBeGreaterThanOrEqual(oldest);
   expect(Number(value)).toBeLessThanOrEqual(newest);
   expect(Number(cluster.increment())).toBe(Number(value) + 1);
+  if (confirmed !== undefined) expect([A, B, C].slice([A, B, C].indexOf(confirmed))).toContain(cluster.get(OTHER_KEY));
 });
 
 test.each([1, 2, 3])("N11: %i nodes that go back to the same copies again need the option twice", (members) => {
@@ -59,7 +66,7 @@ test.each([1, 2, 3])("N11: %i nodes that go back to the same copies again need t
     for (const { address } of copies) world.crashNode(address);
     for (const { address, disk } of copies) {
       if (from === "copies") cluster.node(address).disk = disk.copy();
-      cluster.node(address).disk.apply({ type: "accept old data" });
+      cluster.node(address).disk.acceptOldData();
       world.startNode(address);
     }
     world.runFor(10_000);
@@ -80,6 +87,7 @@ function work(cluster: ScriptedCluster): void {
   const { world } = cluster;
   for (let steps = between(world.random, 0, 3); steps > 0; steps--) {
     cluster.increment();
+    cluster.ask({ op: "put", key: OTHER_KEY, value: "before the loss" });
     const restarted = pick(world.random, [FIRST, SECOND]);
     world.crashCoordinator(restarted);
     world.startCoordinator(restarted);

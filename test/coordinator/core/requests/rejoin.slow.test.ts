@@ -187,7 +187,7 @@ test("N11: an old copy with the only copy of some keys is refused until the oper
   expect(world.ask({ op: "get", key: "key 1" })).toMatchObject({ status: "error" });
   expect(world.ask({ op: "read", key: "key 1" }, 1_000, address(5001))).toMatchObject({ code: "NOT_OWNER" });
   world.crashNode(address(5001));
-  world.nodes.get(address(5001))?.disk.apply({ type: "accept old data" });
+  world.nodes.get(address(5001))?.disk.acceptOldData();
   world.startNode(address(5001));
   world.runUntil(() => world.ask({ op: "get", key: "key 2" })["value"] === "v");
 });
