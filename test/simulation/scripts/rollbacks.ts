@@ -103,7 +103,7 @@ export const ROLLBACK_SCRIPTS: Scripts = {
         world.crashCoordinator(FIRST);
         world.startCoordinator(FIRST);
       };
-      const copies = new Map([A, B].map((address) => [address, cluster.node(address).disk.copy()]));
+      const copies = new Map([A, B].map((address: string) => [address, cluster.node(address).disk.copy()]));
       for (let elections = 0; elections < 8; elections++) {
         restartCoordinator();
         world.runUntil(() => world.leader !== undefined);

@@ -54,7 +54,9 @@ test.each(SEEDS)("N11: a cluster goes back to old copies with --accept-old-data 
   expect(Number(value), String(value)).toBeGreaterThanOrEqual(oldest);
   expect(Number(value)).toBeLessThanOrEqual(newest);
   expect(Number(cluster.increment())).toBe(Number(value) + 1);
-  if (confirmed !== undefined) expect([A, B, C].slice([A, B, C].indexOf(confirmed))).toContain(cluster.get(OTHER_KEY));
+  // A later put with an unknown outcome may have been applied, too.
+  const values = [...copies.keys()];
+  if (confirmed !== undefined) expect(values.slice(values.indexOf(confirmed))).toContain(cluster.get(OTHER_KEY));
 });
 
 test.each([1, 2, 3])("N11: %i nodes that go back to the same copies again need the option twice", (members) => {
