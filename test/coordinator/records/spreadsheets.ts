@@ -152,7 +152,9 @@ export const SHEETS = fc
       ...lines,
       ...(flags.has("no last line end") ? [] : [""]),
     ].join(lineEnd);
-    const lost = loss && new RegExp(`row ${rows.length}: ${loss[0]} "|: .* may be`);
+    // A date in another order than those above it refuses the column, from its first row on.
+    const inColumn = `".* is in a column with both .*; also refused in rows? (?:.*\\D)?${rows.length}\\b`;
+    const lost = loss && new RegExp(`row ${rows.length}: ${loss[0]} "|: ${loss[0]} ${inColumn}|: .* may be`);
     const isUnordered =
       times === "local" && (["born", "createdAt"] as const).some((name) => lacksOrder(records.map((one) => one[name])));
     return {
