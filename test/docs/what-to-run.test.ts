@@ -10,6 +10,7 @@ import { SHAPES } from "../simulation/scenarios/shapes.ts";
 import { GROUPS } from "../support/runner/tiers.ts";
 
 const ROOT = path.join(import.meta.dirname, "../..");
+const ADVICE = 'update the table "What to run for a folder" in test/README.md';
 const SOURCE_ROOTS = ["coordinator", "deploy", "shared", "storage-node"];
 
 const TESTS = readdirSync(path.join(ROOT, "test"), { recursive: true, encoding: "utf8" })
@@ -45,7 +46,10 @@ function rowOf(file: string) {
 }
 
 test("every source folder has one row, in the order of their names", () => {
-  expect(ROWS.map(({ folder }) => folder)).toEqual(SOURCE_ROOTS.flatMap(needingRows).toSorted());
+  expect(
+    ROWS.map(({ folder }) => folder),
+    ADVICE,
+  ).toEqual(SOURCE_ROOTS.flatMap(needingRows).toSorted());
 });
 
 test("every row has filters, and each selects a test", () => {
@@ -57,7 +61,10 @@ test("every row has filters, and each selects a test", () => {
 test("every test in the mirror of the source folders is in a row", () => {
   const mirrored = TESTS.filter((file) => SOURCE_ROOTS.some((root) => file.startsWith(`test/${root}/`)));
   const filters = ROWS.flatMap((row) => row.filters);
-  expect(mirrored.filter((file) => !filters.some((filter) => file.includes(filter)))).toEqual([]);
+  expect(
+    mirrored.filter((file) => !filters.some((filter) => file.includes(filter))),
+    ADVICE,
+  ).toEqual([]);
 });
 
 test("every shape and group exists", () => {
