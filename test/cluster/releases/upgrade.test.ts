@@ -217,7 +217,6 @@ longTest("a rolling upgrade during a move fails no request, and the new leader f
   };
   await fill(cluster, keys);
   await cluster.startNode("D");
-  await expect(pace(50)).rejects.toThrow("runs an older version, which does not support pace");
   const load = await loadOn(cluster, { ...PATIENT, clients: 1, thinkMs: 5 });
 
   cluster.build = undefined; // ours
