@@ -162,15 +162,18 @@ export class TopologyRequests {
   *#replace(
     requester: Requester,
     leader: Leader,
-    addition: AddNode,
+    change: AddNode,
     removed: () => void,
   ): Coroutine<KvError | undefined> {
-    const { node } = addition;
+    const { node } = change;
     const refusal = checkRejoin(leader.epoch, node);
     if (refusal) return refusal;
     const listener = this.#listener(requester, (error) =>
       error ? this.#replies.refuse(requester.client, requester.id, error) : removed(),
     );
+    // As in any restart, a node without `--weight` keeps the one that it has.
+    const weight = memberOf(leader.state, node)?.weight ?? 1;
+    const addition = weight === 1 ? change : { weight, ...change };
     const result = yield* leader.topology.request({ op: "removenode", node, addition }, listener);
     return result instanceof KvError ? result : undefined;
   }

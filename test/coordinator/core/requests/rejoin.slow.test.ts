@@ -388,6 +388,19 @@ test.each([
   expect(world.coordinator!.state!.members).toContainEqual(expect.objectContaining({ id: "B", state: "up" }));
 });
 
+test.each([
+  [{}, 2],
+  [{ weight: 3 }, 3],
+])("a node of weight 2 that has lost its disk, and joins with %j, has the weight %i", (fields, weight) => {
+  const world = cluster(67, { A: 5001, C: 5003 });
+  expect(world.ask({ op: "addnode", node: "B", address: address(5002), weight: 2 })).toMatchObject({ phase: "done" });
+  world.crashNode(address(5002));
+  nodeAt(world, 5002).wipe();
+  world.startNode(address(5002));
+  expect(world.ask({ op: "join", node: "B", address: address(5002), ...fields })).toMatchObject({ phase: "done" });
+  expect(membersOf(world).find(({ id }) => id === "B")).toMatchObject({ weight });
+});
+
 test("a node that lost the only copy of something may not join with the same id", () => {
   const world = cluster(68, { A: 5001, B: 5002 });
   expect(world.ask({ op: "setreplica", rf: 1 })).toMatchObject({ phase: "done" });
