@@ -75,6 +75,21 @@ export function leaveOneDamaged(world: World): void {
   for (const { disk } of withPages.slice(1)) disk.damage.clear();
 }
 
+/**
+ * The leader may drop one of two copies before it knows that the other one is damaged. That also
+ * waits for an operator ("Stale copies" in docs/failures.md), and turns out to be transient.
+ */
+export function mendLastCopies(world: World): void {
+  const { slots = [], members = [] } = world.leader?.core?.state ?? {};
+  for (const { id, address } of members) {
+    const isOnlyCopy = (slot: number): boolean => slots[slot]?.members.join() === id;
+    const disk = world.nodes.get(address)?.disk;
+    if (!disk?.damage.slots.some(isOnlyCopy)) continue;
+    world.trace(`the disk of ${address} reads its only copies again`);
+    disk.damage.clear();
+  }
+}
+
 function keysIn(disk: MemoryDisk, slot: number): string[] {
   const entries = disk.control.slots[slot]?.role === "member" ? disk.slot(slot).page({ from: "" }, Infinity) : [];
   return entries.map(({ key }) => key);
