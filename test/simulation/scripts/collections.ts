@@ -9,7 +9,7 @@ import { asResult } from "../workloads/collections/library-calls.ts";
 import { type Instance, instanceOf, type Issues, NAME, schemaOf } from "../workloads/collections/releases.ts";
 import { allowStalls, stall } from "../workloads/collections/stalls.ts";
 import { loseAnswers, outcomeOf, withClient } from "./client-library.ts";
-import { B, C, type Script, type ScriptedCluster, type Scripts } from "./script.ts";
+import type { Script, ScriptedCluster, Scripts } from "./script.ts";
 
 const ANN = { owner: "ann" };
 const SMALL_PAGES = { [constantId("shared/client/collections/store/walk.ts", "PAGE_KEYS")]: 1 };
@@ -495,13 +495,13 @@ export const COLLECTION_SCRIPTS: Scripts = {
     withoutRule: [0, [], []],
   },
 
-  // The quorum is lost between two commits of a load. The next load stores nothing.
+  // The leader is lost between two commits of a load. The next load stores nothing.
   "I11-outcome": {
     run: withIssues(async ({ old }, { world }) => {
       async function* records(): AsyncGenerator<Fields> {
         yield issue("b");
         await sleep(500);
-        for (const node of [B, C]) world.crashNode(node);
+        world.crashCoordinator();
         await sleep(3_000);
         yield issue("c");
       }
