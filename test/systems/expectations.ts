@@ -24,7 +24,7 @@ export const EVERYWHERE: readonly Expectation[] = [
 
 const REFUSAL = {
   status: 1,
-  output: expect.stringMatching(/^\w+: [^.\n]* on Windows, [^.\n]*WSL 2[^.\n]*$/) as string,
+  output: expect.stringMatching(/^[\w-]+: [^.\n]* on Windows, [^.\n]*WSL 2[^.\n]*$/) as string,
 };
 
 export const ON_WINDOWS: readonly Expectation[] = [
