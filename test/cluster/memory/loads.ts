@@ -16,6 +16,7 @@ export interface Load {
 
 const MIB = 1024 * 1024;
 const LARGE = "v".repeat(1_000_000);
+const LARGE_SET = Buffer.from(request("SET", "a", LARGE));
 const FLOOD_ANSWERS = 500;
 const PING = request("PING");
 const REFUSED = /TRYAGAIN the memory for clients is used up/;
@@ -37,6 +38,21 @@ async function largeKeys({ kv }: Site, count: number, value = LARGE): Promise<st
   const keys = times(count, (index) => `large:${index}`);
   for (const key of keys) await kv.put(key, value);
   return keys;
+}
+
+async function openLargeMulti(socket: Socket): Promise<void> {
+  socket.write(request("MULTI"));
+  for (let count = 0; count < 40; count++) socket.write(LARGE_SET);
+  await ask(socket, request("WATCH", "a"), "WATCH inside MULTI");
+}
+
+async function expectAbortedMultis({ kv }: Site, sockets: Socket[]): Promise<void> {
+  const [first] = await each(sockets, async (socket) => {
+    const refusal = await ask(socket, request("SET", "a", "1"));
+    return REFUSED.test(refusal) ? [await ask(socket, request("EXEC"))] : [];
+  }).then((replies) => replies.flat());
+  expect(first).toMatch(/^-EXECABORT .* nothing of this transaction was done/);
+  expect(await kv.get("a")).toBeNull();
 }
 
 /** Each connection sends the same, and reads nothing. */
@@ -83,19 +99,23 @@ async function followers(site: Site, count: number, path: string): Promise<Socke
 
 const REDIS: readonly Load[] = [
   {
-    name: "40 open MULTIs of 40 MB",
+    name: "40 open MULTIs of 40 MB, one after the other",
     isRegular: true,
     run: async (site) => {
       const sockets = await site.crowd("redis", 40);
-      const commands = Buffer.from(request("MULTI") + request("SET", "a", LARGE).repeat(40) + request("WATCH", "a"));
-      await each(sockets, (socket) => ask(socket, commands, "WATCH inside MULTI"));
-      const [first] = await each(sockets, async (socket) => {
-        const refusal = await ask(socket, request("SET", "a", "1"));
-        return REFUSED.test(refusal) ? [await ask(socket, request("EXEC"))] : [];
-      }).then((replies) => replies.flat());
-      expect(first).toMatch(/^-EXECABORT .* nothing of this transaction was done/);
+      for (const socket of sockets) await openLargeMulti(socket);
+      await expectAbortedMultis(site, sockets);
       expect(sockets.filter(({ destroyed }) => destroyed).length).toBe(0);
-      expect(await site.kv.get("a")).toBeNull();
+    },
+  },
+  {
+    // A connection in the middle of a request may be the one that has waited longest, and is closed.
+    name: "40 open MULTIs of 40 MB, concurrently",
+    isRegular: true,
+    run: async (site) => {
+      const sockets = await site.crowd("redis", 40);
+      await each(sockets, openLargeMulti);
+      await expectAbortedMultis(site, sockets);
     },
   },
   {
