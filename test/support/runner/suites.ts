@@ -2,7 +2,7 @@
 //
 // `npm test` needs nothing but Node.js, skips nothing, and is quick. So it leaves out each file
 // that can start a process or skip a test, by itself or through the files of test/ that it imports.
-// It also leaves out `*.slow.test.ts`: files that compute for three seconds or more. Its only tests
+// It also leaves out `*.slow.test.ts`: files that compute or wait for seconds. Its only tests
 // with processes are those in test/smoke/.
 //
 // `npm run test:long` takes the files of both that do something else in it.

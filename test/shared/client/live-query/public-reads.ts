@@ -1,5 +1,5 @@
 // Every public method of a client, a collection, a stream and a live map, as the function of a live
-// query might call it. unfollowed-reads.test.ts fails if a method is in none of the tables.
+// query might call it. unfollowed-reads.slow.test.ts fails if a method is in no table.
 import type { KvClient, LiveMap, Stream, Transaction } from "../../../../shared/client/client.ts";
 import { toArray } from "../../../support/to-array.ts";
 import { prepared, type Users } from "../collections/users.ts";
