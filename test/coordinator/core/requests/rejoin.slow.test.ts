@@ -55,6 +55,13 @@ function nodeAt(world: World, port: number): SimulatedNode {
   return node;
 }
 
+/** Restarts a node with an empty disk. */
+function loseDisk(world: World, port: number): void {
+  world.crashNode(address(port));
+  nodeAt(world, port).wipe();
+  world.startNode(address(port));
+}
+
 /** Starts a second node on a copy of the data. The first one keeps running. */
 function copyNode(world: World, from: number, to: number): void {
   new Backup(world, from).restoreTo(world, to);
@@ -328,9 +335,7 @@ test("a node that lost its disk counts in no quorum, joins again with its id, an
   const world = cluster(67, { A: 5001, B: 5002, C: 5003 });
   expect(world.ask({ op: "delete", key: "key 7" })).toMatchObject({ status: "ok" });
   const before = membersOf(world).find(({ id }) => id === "B");
-  world.crashNode(address(5002));
-  world.nodes.get(address(5002))?.wipe();
-  world.startNode(address(5002));
+  loseDisk(world, 5002);
   const read = (index: number): unknown => world.ask({ op: "get", key: `key ${index}` })["status"];
   for (let index = 0; index < 20; index++) expect(read(index)).toBe(index === 7 ? "error" : "ok");
   expect(world.ask({ op: "join", node: "B", address: address(5002) })).toMatchObject({ kind: "addnode", done: true });
@@ -345,9 +350,7 @@ test.each([
   ["has lost its disk", "B", 5002],
 ])("M10: whenever a node that %s asks again, it is only told that it has joined once it has", (_, node, port) => {
   const world = cluster(67, { A: 5001, B: 5002, C: 5003 });
-  world.crashNode(address(port));
-  nodeAt(world, port).wipe();
-  world.startNode(address(port));
+  loseDisk(world, port);
   const member = () => world.coordinator!.state!.members.find(({ id }) => id === node);
   const old = member()?.incarnation;
   const hasJoined = (): boolean => member()?.state === "up" && member()?.incarnation !== old;
@@ -394,9 +397,7 @@ test.each([
 ])("a node of weight 2 that has lost its disk, and joins with %j, has the weight %i", (fields, weight) => {
   const world = cluster(67, { A: 5001, C: 5003 });
   expect(world.ask({ op: "addnode", node: "B", address: address(5002), weight: 2 })).toMatchObject({ phase: "done" });
-  world.crashNode(address(5002));
-  nodeAt(world, 5002).wipe();
-  world.startNode(address(5002));
+  loseDisk(world, 5002);
   expect(world.ask({ op: "join", node: "B", address: address(5002), ...fields })).toMatchObject({ phase: "done" });
   expect(membersOf(world).find(({ id }) => id === "B")).toMatchObject({ weight });
 });
@@ -404,9 +405,7 @@ test.each([
 test("a node that lost the only copy of something may not join with the same id", () => {
   const world = cluster(68, { A: 5001, B: 5002 });
   expect(world.ask({ op: "setreplica", rf: 1 })).toMatchObject({ phase: "done" });
-  world.crashNode(address(5002));
-  world.nodes.get(address(5002))?.wipe();
-  world.startNode(address(5002));
+  loseDisk(world, 5002);
   expect(world.ask({ op: "join", node: "B", address: address(5002) })).toMatchObject({ code: "NODE_EXISTS" });
 });
 
@@ -471,9 +470,7 @@ test("if empty nodes run in place of the voters, the coordinator says so and wha
   const waitsFor = (emptied: readonly number[]): unknown => {
     world.crashCoordinator();
     for (const port of emptied) {
-      world.crashNode(address(port));
-      world.nodes.get(address(port))?.wipe();
-      world.startNode(address(port));
+      loseDisk(world, port);
     }
     world.startCoordinator();
     world.runFor(5_000);
