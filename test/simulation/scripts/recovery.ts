@@ -1,7 +1,19 @@
 // Scripted scenarios in which background work meets what an earlier leader has left (E6, T7).
-import { JOURNAL_PREFIX } from "../../../shared/model/journal.ts";
+import { isJournal, JOURNAL_PREFIX } from "../../../shared/model/journal.ts";
 import type { Passing } from "../world/network.ts";
-import { A, B, C, FIRST, resultOf, type ScriptedCluster, type Scripts, SECOND, step, writes } from "./script.ts";
+import {
+  A,
+  B,
+  C,
+  FIRST,
+  resultOf,
+  type ScriptedCluster,
+  type Scripts,
+  SECOND,
+  step,
+  writes,
+  writesIn,
+} from "./script.ts";
 
 const D = "127.0.0.1:5004";
 export const [SEAT, TICKET] = ["show~seat", "show~ticket"];
@@ -9,6 +21,10 @@ export const TAKE_SEAT = { op: "put", key: SEAT, value: "bob", ifAbsent: true, t
 
 export function listsJournals({ message }: Passing): boolean {
   return JSON.stringify(message["ops"] ?? []).includes(`"prefix":"${JOURNAL_PREFIX}"`);
+}
+
+function rewritesBooking({ message }: Passing): boolean {
+  return writesIn(message).some(({ key, value }) => isJournal(String(key)) && value !== null);
 }
 
 /**
@@ -45,7 +61,10 @@ export const RECOVERY_SCRIPTS: Scripts = {
       world.crashNode(D);
       world.runFor(100);
       release();
+      // A second rewrite, of A's journal, must end after Bob has the seat: before, it is harmless.
+      const releaseBooking = cluster.hold(rewritesBooking);
       const result = resultOf(taken());
+      releaseBooking();
       world.runFor(100);
       return [result, cluster.get(TICKET)];
     },
