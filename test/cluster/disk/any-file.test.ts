@@ -86,6 +86,7 @@ test("three stopped nodes each have a damaged log: the manual's steps recover al
     const signal = oneOf(["SIGTERM", "SIGKILL"] as const, random);
     // After a crash, a damaged last batch is a torn write.
     if (signal === "SIGKILL" || random() < 0.5) await cluster.writeAlone("later");
+    const { epoch } = await processes.call({ op: "status" });
     const stopsCoordinator = random() < 0.5;
     cluster.note(`all nodes get ${signal}, and the coordinator ${stopsCoordinator ? "too" : "keeps running"}`);
     if (stopsCoordinator) await processes.killCoordinator(undefined, signal);
@@ -109,6 +110,8 @@ test("three stopped nodes each have a damaged log: the manual's steps recover al
     await Promise.all(IDS.map((id) => processes.startNode(id, [], ["--accept-old-data"])));
     await processes.healthy();
     await processes.call({ op: "repair" });
+    const status = await processes.call({ op: "status" });
+    expect(status.epoch - epoch, "skipped epochs (N11)").toBeGreaterThan(100);
     await cluster.expectRightAnswers();
     await cluster.expectThreeIntactCopies([]);
 
