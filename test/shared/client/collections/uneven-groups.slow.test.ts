@@ -5,6 +5,7 @@ import { test } from "vitest";
 import { anyOf } from "../../../../shared/client/client.ts";
 import type { Fields } from "../../../../shared/json.ts";
 import { SCAN_LIMIT_DEFAULT } from "../../../../shared/limits.ts";
+import { firstOf } from "../../../support/first-of.ts";
 import { LONG } from "../../../support/long.ts";
 import { toArray } from "../../../support/to-array.ts";
 import { declared, kv, names, prepared, schemaOf, useStore } from "./users.ts";
@@ -49,8 +50,8 @@ test("every way to read gives the page of a sorted array, with any mix of option
     const page = await {
       list: () => users.list(...query, { ...options, offset }),
       transaction: () => kv.transaction((tx) => users.list(...query, { ...options, offset, tx })),
-      watch: () => first(users.watch(...query, { ...options, offset })),
-      watchQuery: () => first(kv.watchQuery((tx) => users.list(...query, { ...options, offset, tx }))),
+      watch: () => firstOf(users.watch(...query, { ...options, offset })),
+      watchQuery: () => firstOf(kv.watchQuery((tx) => users.list(...query, { ...options, offset, tx }))),
     }[way]();
     assert.deepEqual(page.items, rest.slice(0, limit));
     const second = page.next === undefined ? [] : (await users.list(...query, { ...options, after: page.next })).items;
@@ -58,8 +59,3 @@ test("every way to read gives the page of a sorted array, with any mix of option
   });
   await fc.assert(property, { numRuns: LONG ? 2_000 : 100 });
 });
-
-async function first<Item>(items: AsyncIterable<Item>): Promise<Item> {
-  for await (const item of items) return item;
-  return assert.fail("the loop has ended");
-}

@@ -2,16 +2,12 @@
 // key does not exist, although a store may have a key that equals a client's prefix.
 import { describe, expect, test } from "vitest";
 import type { Entry, KvClient, KvError, Transaction } from "../../../../shared/client/client.ts";
+import { firstOf } from "../../../support/first-of.ts";
 import { toArray } from "../../../support/to-array.ts";
 import { idsOf, prepared } from "../collections/users.ts";
 import { useStore } from "../transactions/stores.ts";
 
 const FALSY = [0, false, "", null];
-
-async function first<Item>(items: AsyncIterable<Item>): Promise<Item | undefined> {
-  for await (const item of items) return item;
-  return undefined;
-}
 
 /** Each gives all entries of a client whose prefix ends in `~`. */
 const LISTINGS: Record<string, (kv: KvClient) => Promise<readonly (Entry | null)[] | undefined>> = {
@@ -21,8 +17,8 @@ const LISTINGS: Record<string, (kv: KvClient) => Promise<readonly (Entry | null)
   scanPage: async (kv) => (await kv.scanPage({ values: true })).entries,
   "tx.scan": (kv) => kv.transaction((tx) => toArray(tx.scan({ values: true, pageKeys: 1 }))),
   "tx.scan in reverse": (kv) => kv.transaction((tx) => toArray(tx.scan({ values: true, reverse: true }))),
-  watchQuery: (kv) => first(kv.watchQuery((tx) => toArray(tx.scan({ values: true })))),
-  watch: async (kv) => [(await first(kv.watch()))?.entry ?? null],
+  watchQuery: (kv) => firstOf(kv.watchQuery((tx) => toArray(tx.scan({ values: true })))),
+  watch: async (kv) => [(await firstOf(kv.watch())).entry],
   async live(kv) {
     using copy = await kv.live();
     return [...copy.values()];
@@ -54,9 +50,9 @@ describe.each(["open", "an application's token"] as const)("on %s", (kind) => {
     await Promise.all([watch.ready, results.next()]);
     await outer.put("p~", "1");
     await copy.waitFor(await kv.put("a", ""));
-    const change = await first(watch);
-    expect([change?.key, change?.entry?.text()]).toEqual(["a", ""]);
-    expect([[...copy.keys()], await first(results)]).toEqual([["a"], ["a"]]);
+    const change = await firstOf(watch);
+    expect([change.key, change.entry?.text()]).toEqual(["a", ""]);
+    expect([[...copy.keys()], await firstOf(results)]).toEqual([["a"], ["a"]]);
   });
 
   test("an empty value and a zero count as conditions, bounds and steps", async () => {
@@ -94,7 +90,7 @@ describe.each(["open", "an application's token"] as const)("on %s", (kind) => {
         return (await tx.get("copy"))?.json();
       };
       expect(await kv.transaction(copy)).toBe(value);
-      expect(await first(kv.watchQuery(async (tx) => (await tx.get("copy"))?.json()))).toBe(value);
+      expect(await firstOf(kv.watchQuery(async (tx) => (await tx.get("copy"))?.json()))).toBe(value);
     }
     const messages = await toArray(stream.read({ after: 0, wait: false }));
     expect(messages.map(({ value }) => value)).toEqual(FALSY.flatMap((value) => [value, value]));

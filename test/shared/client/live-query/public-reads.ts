@@ -1,6 +1,7 @@
 // Every public method of a client, a collection, a stream and a live map, as the function of a live
 // query might call it. unfollowed-reads.slow.test.ts fails if a method is in no table.
 import type { KvClient, LiveMap, Stream, Transaction } from "../../../../shared/client/client.ts";
+import { firstOf } from "../../../support/first-of.ts";
 import { toArray } from "../../../support/to-array.ts";
 import { prepared, type Users } from "../collections/users.ts";
 
@@ -37,11 +38,6 @@ export async function changeAll({ kv, users, stream }: Site): Promise<void> {
 }
 
 type Read = (site: Site, tx?: Transaction) => unknown;
-
-async function firstOf<Item>(items: AsyncIterable<Item>): Promise<Item | undefined> {
-  for await (const item of items) return item;
-  return undefined;
-}
 
 const textOf = async (read: ReturnType<KvClient["get"]>): Promise<unknown> => (await read)?.text();
 
