@@ -289,7 +289,13 @@ test("a node that restarts under a new leader is in sync long before a move ends
 });
 
 test("direct reads slow a move down only above 100 a second", async () => {
-  const rateBeside = async (pauseMs: number | undefined): Promise<number> => {
+  const idle = new Cluster(3);
+  const idleRate = idle.run(idle.adding("n9"));
+  // A read of a slot that moves falls back to the leader, where every request counts.
+  const { slots, seed } = idle.state;
+  const stays = (key: string): boolean => slots[slotOf(key, seed)]!.members.every((id) => id !== "n9");
+  const keys = Array.from({ length: 400 }, (_, n) => `k${n}`).filter(stays);
+  const rateBeside = async (pauseMs: number): Promise<number> => {
     const cluster = new Cluster(3);
     const { world } = cluster;
     let answer: Message | undefined;
@@ -297,17 +303,16 @@ test("direct reads slow a move down only above 100 a second", async () => {
       world.timers.after(2_500, () => world.request(cluster.adding("n9"), (last) => (answer = last)));
       const read = async (): Promise<void> => {
         for (let n = 0; answer === undefined; n++) {
-          if (pauseMs !== undefined) await kv.get(`k${n % 100}`);
-          await sleep(pauseMs ?? 100);
+          await kv.get(keys[n % keys.length]!);
+          await sleep(pauseMs);
         }
       };
       await Promise.all(Array.from({ length: 5 }, read));
     });
-    return Number(answer!["keysMoved"]) / Number(answer!["elapsedMs"]);
+    return (1_000 * Number(answer!["keysMoved"])) / Number(answer!["elapsedMs"]);
   };
-  const idle = await rateBeside(undefined);
-  expect(await rateBeside(250)).toBeGreaterThan(0.8 * idle);
-  expect(await rateBeside(2)).toBeLessThan(0.3 * idle);
+  expect(await rateBeside(250)).toBeGreaterThan(0.9 * idleRate);
+  expect(await rateBeside(2)).toBeLessThan(0.3 * idleRate);
 });
 
 test("M11: a long move lets the leader drop a dead node first", () => {
