@@ -46,12 +46,13 @@ export async function checkNaming(
     if (typeof status === "string")
       return assert(namesReason(status), `naming: status finds no leader, and names no reason (${expected})`);
     for (const member of MEMBERS) {
-      const isShown = namesReason(sentencesAbout(site, status, member));
+      const isShown = namesReason(sentencesAbout(status, site.addressOf(member)));
       if (isPresent(site, status, member)) {
         const isHidden = !isShown && refusesNewConnections(site, causes, member);
         assert(!isHidden, `naming: the standby ${member} is listed without a warning (${expected})`);
         continue;
       }
+      if (isSoughtAtOldName(site, causes, status, member)) continue;
       // C10: a leader without a majority turns its standby away. The reasons are those of the voters.
       const mayUseLog = isUnknown(site, causes, member) || (!isNode(member) && !hasMajority(status));
       const isExcused = mayUseLog && (isMute(member) || namesReason(logSinceCauses(member)));
@@ -68,8 +69,14 @@ function has(causes: readonly Cause[], member: Member, kinds: readonly Cause["ki
   return causes.some((cause) => kinds.includes(cause.kind) && membersOf(cause).includes(member));
 }
 
-function sentencesAbout(site: Site, status: StatusAnswer, member: Member): string {
-  const address = site.addressOf(member);
+/** Whether a moved node has died before the leader learned its new name, and `status` says that the old one is gone. */
+function isSoughtAtOldName(site: Site, causes: readonly Cause[], status: StatusAnswer, member: Member): boolean {
+  const address = status.nodes.find(({ id }) => id === member)?.address;
+  if (address === undefined || address === site.addressOf(member)) return false;
+  return has(causes, member, ["dead node"]) && sentencesAbout(status, address).includes("(no such name)");
+}
+
+function sentencesAbout(status: StatusAnswer, address: string): string {
   const subject = `(?:cannot reach [^()"]*${address}|${address} cannot reach)`;
   const sentences = JSON.stringify(status).match(new RegExp(`${subject}[^()"]*\\([^()]*\\)`, "g"));
   return sentences?.join() ?? "";
