@@ -80,15 +80,17 @@ test.each(variants([KILL], [KILL, "process.exit();"]))(
   "if programs end before their check and their checkpoint, a start waits for both: %s",
   async (ending) => {
     await fillTable();
-    let runs = 0;
-    for (let before = 0; logFiles() >= before; runs++) {
+    const checked: boolean[] = [];
+    for (let before = 0; logFiles() >= before;) {
       before = logFiles();
       expect(before).toBeLessThan(19);
       await startApplication(`await (await open()).increment("runs"); ${ending}`).ended;
-      if (logFiles() < before) expect(hasChecked()).toBe(true);
+      checked.push(hasChecked());
       makeCheckDue();
     }
+    // A run can end just after its checkpoint has committed. The next one then deletes the log.
+    expect(checked.slice(-2)).toContain(true);
     await using kv = await opened();
-    expect(await textOf(kv, "runs")).toBe(String(runs));
+    expect(await textOf(kv, "runs")).toBe(String(checked.length));
   },
 );
