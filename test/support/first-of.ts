@@ -1,3 +1,4 @@
+// For tests that need only one item of a watch, a stream or a listing.
 import assert from "node:assert/strict";
 
 /** The first item of a loop, which it then ends. */
