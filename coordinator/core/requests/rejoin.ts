@@ -18,7 +18,7 @@ import type { RequestOf } from "../../../shared/protocol/operations.ts";
 import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { ANOTHER_NODE, unreachedText } from "../../../shared/model/unreachable.ts";
-import { belongsToOtherCluster, handshake } from "../election/bootstrap.ts";
+import { belongsToOtherCluster, handshake, whoAnswers } from "../election/bootstrap.ts";
 import type { Voters } from "../election/voters.ts";
 import type { Leader } from "../leader.ts";
 import { checkZone } from "../rebalance/spread-zones.ts";
@@ -48,15 +48,16 @@ export function* rejoin(
   { node, address, incarnation: sender }: RequestOf<"join">,
 ): Coroutine<RejoinResult> {
   const { changes: asked } = voters.logs;
-  const found = yield* handshake(links, address);
+  const found = yield* whoAnswers(links, address);
   if (found instanceof KvError) return found;
+  if (found === "coordinator") return wrongProcess(node, address);
   const { cluster, members } = leader.state;
   const known = members.find(({ incarnation }) => incarnation === found.incarnation);
   // V6: another node may have taken the sender's address. A blank one would replace it.
   const isSender = (sender ?? found.incarnation) === found.incarnation;
   if (!isSender) {
     if (known?.address !== address) links.redialStranger(address); // V9
-    return new KvError("NODE_UNREACHABLE", unreachedText([{ who: `node ${node}`, address, ...ANOTHER_NODE }]));
+    return wrongProcess(node, address);
   }
   if (found.cluster !== null && found.cluster !== cluster) return belongsToOtherCluster(links, address, found.cluster);
   // Before a member that has lost its disk is removed.
@@ -77,6 +78,11 @@ export function* rejoin(
   if (position !== undefined) return refuseOldCopy(leader, { member: known, address, position });
   const isStored = yield* storeAddress({ links, voters }, leader, known, address);
   return isStored ? "member" : new KvError("NOT_LEADER", "the cluster has changed meanwhile. Ask again");
+}
+
+/** V9: the node asks again, because its name may be right by then. */
+function wrongProcess(node: NodeId, address: string): KvError {
+  return new KvError("NODE_UNREACHABLE", unreachedText([{ who: `node ${node}`, address, ...ANOTHER_NODE }]));
 }
 
 /**

@@ -3,14 +3,18 @@ import { A, B, C, FIRST, resultOf, type ScriptedCluster, type Scripts, SECOND, s
 
 const ELSEWHERE = "127.0.0.1:5009";
 
-/** Restarts a node at another address. @returns a function that waits for the answer to its join */
-function move(cluster: ScriptedCluster, from: string, to: string): ReturnType<ScriptedCluster["send"]> {
+export function restartAt(cluster: ScriptedCluster, from: string, to: string): void {
   const { world } = cluster;
   if (!world.nodes.has(to)) world.addNode(to);
   world.crashNode(from);
   world.crashNode(to);
   cluster.node(to).disk = cluster.node(from).disk;
   world.startNode(to);
+}
+
+/** Restarts a node at another address. @returns a function that waits for the answer to its join */
+function move(cluster: ScriptedCluster, from: string, to: string): ReturnType<ScriptedCluster["send"]> {
+  restartAt(cluster, from, to);
   return cluster.send({ op: "join", node: cluster.node(to).disk.control.identity.id, address: to });
 }
 

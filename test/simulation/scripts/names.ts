@@ -1,5 +1,6 @@
 // Scripted scenarios for names that lead to the wrong process for a while (V9).
 import type { NodeStatus } from "../../../shared/protocol/client-messages.ts";
+import { restartAt } from "./addresses.ts";
 import { A, B, C, FIRST, KEY, resultOf, type ScriptedCluster, type Scripts, SECOND } from "./script.ts";
 
 const [SPARE, STRANGER] = ["127.0.0.1:5008", "127.0.0.1:5009"];
@@ -120,6 +121,17 @@ export const NAME_SCRIPTS: Scripts = {
     },
     withRule: "ok",
     withoutRule: "NODE_UNREACHABLE",
+  },
+  "V9-moved": {
+    run(cluster) {
+      const correct = misroute(cluster, { [SPARE]: FIRST });
+      restartAt(cluster, C, SPARE);
+      cluster.world.join({ op: "join", node: "C", address: SPARE });
+      correct();
+      return nodesUp(cluster);
+    },
+    withRule: "ABC",
+    withoutRule: "AB",
   },
   "V9-shared": {
     run(cluster) {

@@ -1,4 +1,4 @@
-// V9: the connections of an election, and that of `addnode`, leave a wrong peer. The planted bugs of
+// V9: the connections of an election, and those of `addnode` and `join`, leave a wrong peer. The planted bugs of
 // simulation/scripts/names.ts cover the other ones.
 import { expect, test } from "vitest";
 import { A, B, C, FIRST, resultOf, ScriptedCluster, SECOND } from "../../../simulation/scripts/script.ts";
@@ -61,6 +61,22 @@ test.each<[string, string, (cluster: ScriptedCluster) => string]>([
   expect(addNode()).toBe(code); // on the connection from before
   world.runFor(1_000);
   expect(addNode()).toBe("ok");
+});
+
+test.each<[string, (cluster: ScriptedCluster) => string]>([
+  ["a member", () => A],
+  ["a coordinator", () => FIRST],
+  ["a node of another cluster", addStranger],
+])("a node that asks by itself joins once its name no longer leads to %s", (_what, wrongPeer) => {
+  const cluster = new ScriptedCluster(1, new Set(), {});
+  const { world } = cluster;
+  world.addNode(SPARE);
+  const correct = world.network.misroute(SPARE, wrongPeer(cluster));
+  world.join({ op: "join", node: "D", address: SPARE });
+  world.runFor(STALE_MS);
+  correct();
+  world.runUntil(() => !world.rejoining.has(SPARE));
+  expect(world.joined.has(cluster.node(SPARE).disk)).toBe(true);
 });
 
 /** @returns the address of a node that says that it belongs to another cluster */

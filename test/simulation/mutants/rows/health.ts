@@ -23,6 +23,11 @@ export const HEALTH: Table = {
   "coordinator/core/requests/rejoin.ts": [
     ["V9-join", "known?.address !== address", "false"],
     [
+      "V9-moved",
+      'if (found === "coordinator") return wrongProcess(node, address);',
+      'if (found === "coordinator") return new KvError("BAD_REQUEST", "not a storage node");',
+    ],
+    [
       "V10-moved",
       "if (silentMs >= SILENT_MS_MIN",
       'if (silentMs >= SILENT_MS_MIN) return peer.state(timers.now) !== "down";',
