@@ -163,13 +163,8 @@ function* cutOver(
   intact: ReadonlySet<number>,
 ): Coroutine<{ readonly holdMs: number; readonly installed: Future<void> } | undefined> {
   const { epoch, changes } = part;
-  let heldSince: number;
-  try {
-    heldSince = yield* sealAndReconcile(part);
-    if (!(yield* commit(part))) return undefined;
-  } finally {
-    epoch.doubts.rewrites -= part.rewrites.length;
-  }
+  const heldSince = yield* sealAndReconcile(part);
+  if (!(yield* commit(part))) return undefined;
   const installed = run(install(part, intact));
   // The install requests are on their way. Later requests to the same node arrive after them, so
   // operations may resume before the nodes have answered.

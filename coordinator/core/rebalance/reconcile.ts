@@ -163,7 +163,7 @@ function* rewrite(migration: Migration, change: SlotChange, compared: ComparedKe
   const content = { key, value, operation, origin: originOf(record) };
   const issued = buildWrite(epoch.slot(change.slot), version, content, expiresAt);
   migration.rewrites.push(issued);
-  epoch.doubts.rewrites++;
+  epoch.doubts.rewrites.add(issued);
   epoch.slot(change.slot).inDoubt.add(issued, epoch.doubts.versions.began());
   // Even if this migration is undone: members that did not take it must be compared with the
   // others.

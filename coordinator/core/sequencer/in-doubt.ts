@@ -13,10 +13,12 @@ import { SettledVersions, type WriteGroup } from "./settled-versions.ts";
 export class InDoubtTotals {
   readonly versions = new SettledVersions();
   /**
-   * Values that a running cutover has written again (M3). Its commit settles them, so they do not
-   * count towards the limit: a new epoch would only begin the same cutover again.
+   * Values that a cutover has written again (M3). Only their bytes count towards the limits, also
+   * after an abort: a new epoch would begin the same cutover again, and interrupt the repair.
    */
-  rewrites = 0;
+  readonly rewrites = new WeakSet<WriteOp>();
+  /** How many of them are in doubt. */
+  rewriteCount = 0;
   #count = 0;
   #bytes = 0;
 
@@ -25,16 +27,18 @@ export class InDoubtTotals {
   }
 
   get isOverLimit(): boolean {
-    return this.#count - this.rewrites > IN_DOUBT_MAX || this.#bytes > IN_DOUBT_BYTES_MAX;
+    return this.#count - this.rewriteCount > IN_DOUBT_MAX || this.#bytes > IN_DOUBT_BYTES_MAX;
   }
 
   add(write: WriteOp): void {
     this.#count++;
+    if (this.rewrites.has(write)) this.rewriteCount++;
     this.#bytes += weight(write);
   }
 
   remove(write: WriteOp): void {
     this.#count--;
+    if (this.rewrites.has(write)) this.rewriteCount--;
     this.#bytes -= weight(write);
   }
 }

@@ -42,7 +42,7 @@ test("after writes that succeed, fail, time out and meet a move, the leader coun
     operations: epoch.load.inFlight,
     updatingBytes: epoch.updatingBytes,
     doubts: epoch.doubts.count,
-    rewrites: epoch.doubts.rewrites,
+    rewrites: epoch.doubts.rewriteCount,
     moving: epoch.moving.size + epoch.inLongPrecopy.size,
     busySlots: epoch.slots.filter(({ inFlight, held }) => inFlight !== 0 || held).length,
   };
