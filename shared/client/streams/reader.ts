@@ -67,6 +67,7 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
     this.#host = host;
     this.#waits = wait;
     this.#lastId = options.after ?? 0;
+    host.source.forgetReads();
     this.ready = this.#begin(options);
     this.ready.catch(() => this.#release()); // the loop gets the error, too
     if (signal?.aborted === true) queueMicrotask(() => this.close()); // the caller gets the reader before it ends

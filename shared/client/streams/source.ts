@@ -35,7 +35,7 @@ export class StreamSource {
   readonly #stream: string;
   readonly #view: View;
   /** By range of ids. */
-  readonly #reading = new Map<string, Promise<readonly Entry[]>>();
+  #reading = new Map<string, Promise<readonly Entry[]>>();
   readonly #waiting = new Set<Wake>();
   #feed: ChangeFeed | undefined;
   /** The value of the head, as the watch has reported it. Undefined: not yet. */
@@ -59,6 +59,11 @@ export class StreamSource {
     return this.#head === undefined ? undefined : this.#headVersion;
   }
 
+  /** S6: call it for each new reader. A read in flight may be from before a deletion that it knows. */
+  forgetReads(): void {
+    this.#reading = new Map();
+  }
+
   /** The id of the last message. */
   async readHead(): Promise<number> {
     return headOf(this.#stream, await this.#store.client.get(headKey(this.#stream), QUORUM));
@@ -70,8 +75,9 @@ export class StreamSource {
    */
   readPage(after: number, head: number): Promise<readonly Entry[]> {
     const range = `${after} ${head}`;
-    const page = this.#reading.get(range) ?? this.#read(after, head).finally(() => this.#reading.delete(range));
-    this.#reading.set(range, page);
+    const reading = this.#reading;
+    const page = reading.get(range) ?? this.#read(after, head).finally(() => reading.delete(range));
+    reading.set(range, page);
     return page;
   }
 

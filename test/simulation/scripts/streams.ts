@@ -396,4 +396,25 @@ export const STREAM_SCRIPTS: Scripts = {
     withRule: "new 3",
     withoutRule: "old 3",
   },
+  "S6-shared": {
+    run(cluster) {
+      const { world } = cluster;
+      return withClient(cluster, async (kv) => {
+        await using other = libraryClient(world, new Process("other", world.timers), 10_000);
+        await other.stream(STREAM).add("deleted");
+        const release = cluster.hold(({ to, message }) => to === CLIENT && JSON.stringify(message).includes("deleted"));
+        const before = messagesOf(kv);
+        await sleep(50);
+        await other.stream(STREAM).delete();
+        await other.stream(STREAM).add("new");
+        const after = messagesOf(kv);
+        await sleep(50);
+        release();
+        await before;
+        return await after;
+      });
+    },
+    withRule: ["new"],
+    withoutRule: ["deleted"],
+  },
 };
