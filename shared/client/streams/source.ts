@@ -59,7 +59,7 @@ export class StreamSource {
     return this.#head === undefined ? undefined : this.#headVersion;
   }
 
-  /** S6: call it for each new reader. A read in flight may be from before a deletion that it knows. */
+  /** S6: a new reader must not share the reads in flight, because the stream may have been deleted since. */
   forgetReads(): void {
     this.#reading = new Map();
   }
