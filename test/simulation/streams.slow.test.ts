@@ -66,6 +66,29 @@ test("it reads a commit that is too large, or that is not whole, and then needs 
   });
 });
 
+test("200 readers that begin together read as many pages as one", async () => {
+  await withClient(new ScriptedCluster(1, new Set(), {}), async (kv) => {
+    const stream = kv.stream(STREAM);
+    const value = "x".repeat(250_000);
+    for (let count = 0; count < 12; count++) await stream.add(value);
+    const reads = vi.spyOn(StreamSource.prototype, "readPage");
+    onTestFinished(() => reads.mockRestore());
+    const readAll = async (): Promise<number> => {
+      const reader = stream.read({ after: 0, wait: false });
+      for await (const message of reader) expect(message.value).toHaveLength(value.length);
+      return reader.lastId;
+    };
+    const pagesRead = async (readers: number): Promise<number> => {
+      reads.mockClear();
+      expect(new Set(await Promise.all(Array.from({ length: readers }, readAll)))).toEqual(new Set([12]));
+      return new Set(reads.mock.results.map((result) => result.value)).size;
+    };
+    const alone = await pagesRead(1);
+    expect(alone).toBeGreaterThan(2);
+    expect(await pagesRead(200)).toBe(alone);
+  });
+});
+
 /** @returns for each writer, how long its adds have taken */
 async function busyWriters(count: number): Promise<number[][]> {
   const cluster = new ScriptedCluster(1, new Set(), { readCache: true });

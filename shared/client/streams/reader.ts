@@ -6,6 +6,7 @@
 import { KvError } from "../../errors.ts";
 import { queueMicrotask } from "../../process/timers.ts";
 import { closable } from "../waits/closable.ts";
+import type { Entry } from "../values/entry.ts";
 import type { ReadOptions } from "../values/options.ts";
 import { onAbort } from "../waits/abort.ts";
 import { isRetryable, retryTransient } from "../requests/retries/retry-transient.ts";
@@ -56,6 +57,8 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
   /** The highest id that is known to exist. */
   #head = 0;
   #page: readonly Stored[] = [];
+  /** S6: how many reads of the source had begun when this reader began, or got its last page. */
+  #staleReads: number;
   /** Ends the wait for the cluster, or for a new message. */
   #interrupt: () => void = () => {};
   #unsubscribeAbort: (() => void) | undefined;
@@ -67,7 +70,7 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
     this.#host = host;
     this.#waits = wait;
     this.#lastId = options.after ?? 0;
-    host.source.forgetReads();
+    this.#staleReads = host.source.readsBegun;
     this.ready = this.#begin(options);
     this.ready.catch(() => this.#release()); // the loop gets the error, too
     if (signal?.aborted === true) queueMicrotask(() => this.close()); // the caller gets the reader before it ends
@@ -171,7 +174,7 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
   }
 
   async #readOrigin(id: number): Promise<Origin | undefined> {
-    const [entry] = id === 0 ? [] : await this.#ask(() => this.#host.source.readPage(id - 1, id));
+    const [entry] = id === 0 ? [] : await this.#readChunks(id - 1, id);
     return entry && originOf(entry);
   }
 
@@ -189,7 +192,14 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
   }
 
   async #readPage(): Promise<readonly Stored[]> {
-    return decodePage(await this.#ask(() => this.#host.source.readPage(this.#lastId, this.#head)), this.#lastId);
+    return decodePage(await this.#readChunks(this.#lastId, this.#head), this.#lastId);
+  }
+
+  /** The readers that share a page all count before any of them resumes, so they share the next one, too. */
+  #readChunks(after: number, head: number): Promise<readonly Entry[]> {
+    const { source } = this.#host;
+    const countStaleReads = (): void => void (this.#staleReads = source.readsBegun);
+    return this.#ask(() => source.readPage(after, head, this.#staleReads).finally(countStaleReads));
   }
 
   /**

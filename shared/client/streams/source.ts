@@ -28,14 +28,21 @@ export interface Push {
   readonly chunks: readonly Entry[];
 }
 
+interface Read {
+  /** 1 for the first read of a source, and one more for each further one. */
+  readonly number: number;
+  readonly page: Promise<readonly Entry[]>;
+}
+
 type Wake = (push: Push | undefined) => void;
 
 export class StreamSource {
   readonly #store: StreamStore;
   readonly #stream: string;
   readonly #view: View;
-  /** By range of ids. */
-  #reading = new Map<string, Promise<readonly Entry[]>>();
+  /** The newest read in flight, by range of ids. */
+  readonly #reading = new Map<string, Read>();
+  #readsBegun = 0;
   readonly #waiting = new Set<Wake>();
   #feed: ChangeFeed | undefined;
   /** The value of the head, as the watch has reported it. Undefined: not yet. */
@@ -59,9 +66,8 @@ export class StreamSource {
     return this.#head === undefined ? undefined : this.#headVersion;
   }
 
-  /** S6: a new reader must not share the reads in flight, because the stream may have been deleted since. */
-  forgetReads(): void {
-    this.#reading = new Map();
+  get readsBegun(): number {
+    return this.#readsBegun;
   }
 
   /** The id of the last message. */
@@ -71,13 +77,17 @@ export class StreamSource {
 
   /**
    * The first page of the chunks with the messages after `after`, up to `head`.
+   * @param staleReads An earlier `readsBegun`. Only a read that began since then is shared.
    * @returns nothing only if all have expired
    */
-  readPage(after: number, head: number): Promise<readonly Entry[]> {
+  readPage(after: number, head: number, staleReads: number): Promise<readonly Entry[]> {
     const range = `${after} ${head}`;
-    const reading = this.#reading;
-    const page = reading.get(range) ?? this.#read(after, head).finally(() => reading.delete(range));
-    reading.set(range, page);
+    const running = this.#reading.get(range);
+    if (running && running.number > staleReads) return running.page;
+    const page = this.#read(after, head).finally(() => {
+      if (this.#reading.get(range)?.page === page) this.#reading.delete(range);
+    });
+    this.#reading.set(range, { number: ++this.#readsBegun, page });
     return page;
   }
 

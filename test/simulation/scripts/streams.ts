@@ -417,4 +417,33 @@ export const STREAM_SCRIPTS: Scripts = {
     withRule: ["new"],
     withoutRule: ["deleted"],
   },
+
+  // One reader has the deleted message 1, and another's read of it is slow. The first reads message 2
+  // of the new stream, and then checks message 1 (S5).
+  "S6-overtaken": {
+    run(cluster) {
+      const { world } = cluster;
+      return withClient(cluster, async (kv) => {
+        await using other = libraryClient(world, new Process("other", world.timers), 10_000);
+        await other.stream(STREAM).add("deleted");
+        const messages = kv.stream(STREAM).read({ after: 0 })[Symbol.asyncIterator]();
+        await messages.next();
+        const release = cluster.hold(({ to, message }) => to === CLIENT && JSON.stringify(message).includes("deleted"));
+        const slow = messagesOf(kv);
+        await sleep(50);
+        await other.stream(STREAM).delete();
+        for (const id of [1, 2]) await other.stream(STREAM).add(`new ${id}`);
+        const next = messages.next().then(
+          ({ value }) => value?.value,
+          (error: KvError) => error.code,
+        );
+        await sleep(100);
+        release();
+        await slow;
+        return await next;
+      });
+    },
+    withRule: "CURSOR_EXPIRED",
+    withoutRule: "new 2",
+  },
 };
