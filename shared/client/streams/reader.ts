@@ -191,8 +191,8 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
     return new KvError("CURSOR_EXPIRED", `${text}. ${advice}`, { id: this.#lastId + 1, next: head + 1 });
   }
 
-  async #readPage(): Promise<readonly Stored[]> {
-    return decodePage(await this.#readChunks(this.#lastId, this.#head), this.#lastId);
+  async #readPage(head = this.#head): Promise<readonly Stored[]> {
+    return decodePage(await this.#readChunks(this.#lastId, head), this.#lastId);
   }
 
   /** The readers that share a page all count before any of them resumes, so they share the next one, too. */
@@ -204,7 +204,7 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
 
   /**
    * Waits until there is a message after the last one, and moves `#head` there.
-   * @returns the new messages, if they came with the wake-up
+   * @returns the first page of new messages, if the watch has led to it
    */
   async #waitForNext(): Promise<readonly Stored[]> {
     const { source } = this.#host;
@@ -215,8 +215,10 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
       try {
         const watched = source.watchedHead() ?? this.#lastId;
         const version = source.watchedVersion;
-        // A lower head means that the watch lags, or that the stream has gone back.
-        const head = watched < this.#lastId ? await this.#readHead() : watched;
+        const found = watched > this.#lastId ? await this.#watchedPage(watched) : [];
+        if (found.length > 0) return found;
+        // Another head means that the watch lags, that messages have expired, or that the stream has gone back.
+        const head = watched === this.#lastId ? watched : await this.#readHead();
         if (head > this.#lastId) {
           this.#head = head;
           return [];
@@ -231,6 +233,16 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
         unsubscribe();
       }
     }
+  }
+
+  /** S6: the watch's head may be that of a deleted stream, so only the messages that are found count. */
+  async #watchedPage(watched: number): Promise<readonly Stored[]> {
+    const page = await this.#readPage(watched);
+    const last = page.at(-1);
+    if (!last) return [];
+    this.#head = last.id;
+    await this.#checkContinues(page[0]?.origin);
+    return page;
   }
 
   /**

@@ -30,6 +30,17 @@ async function messagesOf(kv: KvClient): Promise<unknown[]> {
   return values;
 }
 
+/** @returns the value of the next message, which a new reader waits for */
+async function waitingReader(kv: KvClient): Promise<{ next: Promise<unknown> }> {
+  const messages = kv.stream(STREAM).read()[Symbol.asyncIterator]();
+  const next = messages.next().then(
+    ({ value }) => value?.value,
+    (error: KvError) => error.code,
+  );
+  await sleep(100);
+  return { next };
+}
+
 /**
  * Two clients add while a slow commit has the head, so they share the next one.
  * @param meanwhile Runs when their adds are on their way.
@@ -374,20 +385,14 @@ export const STREAM_SCRIPTS: Scripts = {
     run(cluster) {
       return withClient(cluster, async (kv) => {
         const stream = kv.stream(STREAM);
-        const waitingReader = async (): Promise<{ next: Promise<unknown> }> => {
-          const messages = stream.read()[Symbol.asyncIterator]();
-          const next = messages.next().then(({ value }) => value?.value, failure);
-          await sleep(100);
-          return { next };
-        };
         for (const id of [1, 2]) await stream.add(`old ${id}`);
-        await waitingReader(); // starts the watch
+        await waitingReader(kv); // starts the watch
         const release = cluster.hold(({ to, message }) => to === CLIENT && "watches" in message);
         await stream.add("old 3");
         await sleep(20); // or the leader skips this state of the head
         await kv.deleteMany([headKey(STREAM), ...[1, 2, 3].map((id) => messageKey(STREAM, id))]);
         for (const id of [1, 2]) await stream.add(`new ${id}`);
-        const { next } = await waitingReader();
+        const { next } = await waitingReader(kv);
         await stream.add("new 3");
         release();
         return await next;
@@ -396,6 +401,27 @@ export const STREAM_SCRIPTS: Scripts = {
     withRule: "new 3",
     withoutRule: "old 3",
   },
+
+  // The client's watch stays at 3, while the stream is deleted and grows to 1.
+  "S6-head": {
+    run(cluster) {
+      return withClient(cluster, async (kv) => {
+        const stream = kv.stream(STREAM);
+        for (const id of [1, 2, 3]) await stream.add(`old ${id}`);
+        await waitingReader(kv); // starts the watch
+        const release = cluster.hold(({ to, message }) => to === CLIENT && "watches" in message);
+        await stream.delete();
+        await stream.add("new 1");
+        const { next } = await waitingReader(kv);
+        await stream.add("new 2");
+        release();
+        return await next;
+      });
+    },
+    withRule: "new 2",
+    withoutRule: "CURSOR_EXPIRED",
+  },
+
   "S6-shared": {
     run(cluster) {
       const { world } = cluster;

@@ -1,5 +1,6 @@
 // Clients add to a stream and read it, while it is deleted again and again (S5, S6). Each deletion
-// begins a generation, which the messages name. Checks that no reader mixes generations.
+// begins a generation, which the messages name. Checks that no reader mixes generations, and that
+// only a deletion during its life ends it.
 import type { KvClient } from "../../../shared/client/client.ts";
 import { headKey } from "../../../shared/model/stream.ts";
 import { KvError } from "../../../shared/errors.ts";
@@ -63,7 +64,7 @@ export class RefilledStream implements Application {
         last = value;
       }
     } catch (error) {
-      const isExpected = error instanceof KvError && error.code === "CURSOR_EXPIRED" && this.#sent > 0;
+      const isExpected = error instanceof KvError && error.code === "CURSOR_EXPIRED" && this.#sent > oldest;
       if (!isExpected) this.violation ??= `client ${client} reads: ${String(error)}`;
     }
   }
