@@ -165,12 +165,17 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
   }
 
   /**
-   * Whether a chunk that was just found missing cannot have expired. The next chunk tells the
+   * Whether a chunk that was just found missing cannot have expired. The next page tells the
    * cluster's time. It is read again, because this process may have stalled since.
+   * @throws KvError CURSOR_EXPIRED if the next message is gone, too
    */
   async #isUnexpired({ expiresAtMs }: Origin, next: Origin): Promise<boolean> {
     const isEarly = (read: Origin | undefined): boolean => (read?.readAtMs ?? Infinity) + TIME_ERROR_MS < expiresAtMs;
-    return isEarly(next) && isEarly(await this.#readOrigin(lastIdOf(next.key)));
+    if (!isEarly(next)) return false;
+    const [again] = await this.#readPage();
+    if (isEarly(again?.origin)) return true;
+    this.#checkIsNext(again);
+    return false;
   }
 
   async #readOrigin(id: number): Promise<Origin | undefined> {

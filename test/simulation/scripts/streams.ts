@@ -1,5 +1,6 @@
 // Scripted scenarios for the rules of streams.
 import { attempt, type KvClient } from "../../../shared/client/client.ts";
+import type { Message } from "../../../shared/client/streams/reader.ts";
 import type { KvError } from "../../../shared/errors.ts";
 import { headKey, messageKey } from "../../../shared/model/stream.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
@@ -30,13 +31,18 @@ async function messagesOf(kv: KvClient): Promise<unknown[]> {
   return values;
 }
 
-/** @returns the value of the next message, which a new reader waits for */
-async function waitingReader(kv: KvClient): Promise<{ next: Promise<unknown> }> {
-  const messages = kv.stream(STREAM).read()[Symbol.asyncIterator]();
-  const next = messages.next().then(
+/** @returns the value of the next message, or the code of the reader's error */
+function nextOf(messages: AsyncGenerator<Message, void>): Promise<unknown> {
+  return messages.next().then(
     ({ value }) => value?.value,
     (error: KvError) => error.code,
   );
+}
+
+/** @returns the value of the next message, which a new reader waits for */
+async function waitingReader(kv: KvClient): Promise<{ next: Promise<unknown> }> {
+  const messages = kv.stream(STREAM).read()[Symbol.asyncIterator]();
+  const next = nextOf(messages);
   await sleep(100);
   return { next };
 }
@@ -114,11 +120,7 @@ const REFILLED: Script = {
       for (const id of [1, 2]) await stream.add(`old ${id}`);
       using reader = stream.read({ after: 0 });
       const messages = reader[Symbol.asyncIterator]();
-      const next = (): Promise<unknown> =>
-        messages.next().then(
-          ({ value }) => value?.value,
-          (error: KvError) => error.code,
-        );
+      const next = (): Promise<unknown> => nextOf(messages);
       const before = [await next(), await next()];
       for (const key of [headKey(STREAM), messageKey(STREAM, 1), messageKey(STREAM, 2)]) await kv.delete(key);
       for (const id of [1, 2, 3, 4]) await stream.add(`new ${id}`);
@@ -367,16 +369,37 @@ export const STREAM_SCRIPTS: Scripts = {
           }
           await sleep(1_500);
           await lasting.add("second");
-          return await messages.next().then(
-            ({ value }) => value?.value,
-            (error: KvError) => error.code,
-          );
+          return await nextOf(messages);
         };
         return [await secondMessage("kept", false), await secondMessage("replaced", true)];
       });
     },
     withRule: ["second", "CURSOR_EXPIRED"],
     withoutRule: ["second", "second"],
+  },
+
+  // A busy reader reads message 2 of a new stream, which is deleted before the response arrives.
+  "S5-twice": {
+    run(cluster) {
+      const { world } = cluster;
+      return withClient(cluster, async (kv) => {
+        await using other = libraryClient(world, new Process("other", world.timers), 10_000);
+        const stream = other.stream(STREAM);
+        await stream.add("old 1");
+        const messages = kv.stream(STREAM).read({ after: 0 })[Symbol.asyncIterator]();
+        await messages.next();
+        await stream.delete();
+        for (const id of [1, 2]) await stream.add(`new ${id}`);
+        const release = cluster.hold(({ to, message }) => to === CLIENT && JSON.stringify(message).includes("new 2"));
+        const next = nextOf(messages);
+        await sleep(100);
+        await stream.delete();
+        release();
+        return await next;
+      });
+    },
+    withRule: "CURSOR_EXPIRED",
+    withoutRule: "new 2",
   },
 
   // The client's watch lags while the stream gets message 3, is deleted, and grows to 2 again. A
@@ -459,10 +482,7 @@ export const STREAM_SCRIPTS: Scripts = {
         await sleep(50);
         await other.stream(STREAM).delete();
         for (const id of [1, 2]) await other.stream(STREAM).add(`new ${id}`);
-        const next = messages.next().then(
-          ({ value }) => value?.value,
-          (error: KvError) => error.code,
-        );
+        const next = nextOf(messages);
         await sleep(100);
         release();
         await slow;

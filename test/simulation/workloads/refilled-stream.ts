@@ -59,8 +59,7 @@ export class RefilledStream implements Application {
       for await (const { id, value } of kv.stream<number>(STREAM).read({ after: 0 })) {
         const got = `a reader of client ${client} got message ${id} of generation ${value}`;
         if (value < (last ?? oldest)) this.violation ??= `S6: ${got} in generation ${last ?? oldest}`;
-        // After a second deletion, its last message is gone, and S5 has nothing to compare.
-        else if (value > (last ?? value) && value === this.#sent) this.violation ??= `S5: ${got} after one of ${last}`;
+        else if (value > (last ?? value)) this.violation ??= `S5: ${got} after one of ${last}`;
         last = value;
       }
     } catch (error) {
