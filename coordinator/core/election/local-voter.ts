@@ -121,10 +121,11 @@ export class LocalVoter {
 
   /**
    * Writes the voter's id to disk before it joins the voter set. If the id was lost after that, the
-   * voter would be missing for ever. Returns whether it is on disk.
+   * voter would be missing for ever. It also repeats a failed write, because a vote outside the
+   * set gets no request that would. Returns whether the id is on disk.
    */
   ensureSaved(cluster: ClusterId): boolean {
-    if (!this.#idSaved && this.#saving.size === 0) this.#save(cluster, this.#record);
+    if ((!this.#idSaved || this.#failed) && this.#saving.size === 0) this.#save(cluster, this.#record);
     return this.#idSaved;
   }
 

@@ -75,6 +75,12 @@ export function wrongAddress({ leader, nodes }: World): string | undefined {
   return undefined;
 }
 
+/** V5: whether two nodes are the only voters, so that neither may fail. */
+export function lacksThirdVote({ leader, lost }: World): boolean {
+  const { members = [], voters = [] } = leader?.core?.state ?? {};
+  return lost.size === 0 && members.length === 2 && voters.length === 2;
+}
+
 /**
  * M10: a node that has joined stays a member while it has that disk.
  * @param removed The nodes that an operator has asked to remove.

@@ -175,6 +175,27 @@ export const VOTE_SCRIPTS: Scripts = {
     withRule: "value",
     withoutRule: "NO_LEADER",
   },
+
+  // The leader's disk is full when its vote is about to join. B dies much later.
+  "V5-retry": {
+    members: 1,
+    run(cluster) {
+      const { world } = cluster;
+      const leader = world.coordinators.get(FIRST)!;
+      cluster.put("value");
+      world.runFor(2_000); // the id of the vote is on disk
+      leader.diskFull = true;
+      cluster.must({ op: "addnode", node: "B", address: B });
+      world.runFor(5_000);
+      leader.diskFull = false;
+      world.runFor(5_000);
+      world.crashNode(B);
+      world.runFor(30_000);
+      return cluster.get();
+    },
+    withRule: "value",
+    withoutRule: "NO_LEADER",
+  },
 };
 
 function prepareFor(...addresses: readonly string[]): (passing: Passing) => boolean {
