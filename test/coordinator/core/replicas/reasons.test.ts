@@ -22,18 +22,18 @@ function nodeB(world: World): NodeStatus | undefined {
   return nodes.find(({ id }) => id === "B");
 }
 
-const CAUSES: Readonly<Record<string, (world: World) => () => void>> = {
-  refused(world) {
-    world.crashNode(B);
-    return () => world.startNode(B);
+const CAUSES: Readonly<Record<string, (world: World, node: string) => () => void>> = {
+  refused(world, node) {
+    world.crashNode(node);
+    return () => world.startNode(node);
   },
-  "no answer"({ network }) {
-    network.block(FIRST, B);
+  "no answer"({ network }, node) {
+    network.block(FIRST, node);
     return () => network.heal();
   },
-  "another node"({ network }) {
-    const correct = network.misroute(B, C);
-    for (const connection of network.connectionsOf(B)) connection.break();
+  "another node"({ network }, node) {
+    const correct = network.misroute(node, C);
+    for (const connection of network.connectionsOf(node)) connection.break();
     return correct;
   },
 };
@@ -41,7 +41,7 @@ const CAUSES: Readonly<Record<string, (world: World) => () => void>> = {
 test.each(Object.keys(CAUSES))("%s: nodes shows the reason until its cause ends, and the log has it once", (reason) => {
   const { world, reasons } = threeNodes();
   const sentence = `cannot reach node B at ${B} (${reason})`;
-  const end = CAUSES[reason]?.(world);
+  const end = CAUSES[reason]?.(world, B);
   world.runFor(4_000);
   for (let look = 0; look < 30; look++) {
     expect(nodeB(world)).toMatchObject({ unreachable: reason, problem: expect.stringContaining(sentence) });
@@ -57,7 +57,7 @@ test.each(Object.keys(CAUSES))("%s: nodes shows the reason until its cause ends,
 
 test("a handshake that times out keeps the reason, and does not log it again", () => {
   const { world, reasons } = threeNodes();
-  CAUSES["another node"]?.(world);
+  CAUSES["another node"]?.(world, B);
   world.runFor(4_000);
   world.network.intercept = ({ from, message }) => (from === FIRST && message["op"] === "hello" ? "lost" : undefined);
   for (let look = 0; look < 40; look++) {
@@ -118,4 +118,23 @@ test("a new leader does not count what it has heard as a standby", () => {
   world.crashCoordinator(FIRST);
   world.runFor(8_000);
   expect(nodeB(world)).toMatchObject({ state: "down", lastHeardMs: null });
+});
+
+/** A blocked node is not down, because the others still reach it. */
+const DOWN = ["refused", "another node"];
+const PAIRS = DOWN.flatMap((ofA) => DOWN.map((ofB) => [ofA, ofB]));
+
+test.each(PAIRS)("A: %s, B: %s. Only nodes that may have stopped are to be given up", (ofA, ofB) => {
+  const { world } = threeNodes();
+  CAUSES[ofA]?.(world, A);
+  CAUSES[ofB]?.(world, B);
+  world.runFor(6_000);
+  const nodes = world.ask({ op: "status" })["nodes"] as NodeStatus[];
+  expect(nodes.map(({ state, unreachable }) => unreachable && `${state}, ${unreachable}`)).toEqual([
+    `down, ${ofA}`,
+    `down, ${ofB}`,
+    undefined,
+  ]);
+  const removals = JSON.stringify(nodes).match(/removenode \w+ --force/g) ?? [];
+  expect(removals).toEqual([ofA, ofB].includes("another node") ? [] : ["removenode A --force", "removenode B --force"]);
 });
