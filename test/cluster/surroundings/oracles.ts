@@ -89,7 +89,10 @@ function isUnknown({ leader }: Site, causes: readonly Cause[], member: Member): 
   const hasLeaderRestarted = ofLeader.some((cause) => "restarts" in cause && cause.restarts);
   // With only a wrong name, it still reaches the leader.
   const isNameless = has(causes, member, OF_NAMES) && causes.length > 1;
-  return hasLeaderRestarted || isNameless || has(ofLeader, member, ["cut path"]);
+  // Without a majority of the voters, it cannot find a new leader.
+  const affectedNodes = new Set(causes.flatMap(membersOf).filter(isNode));
+  const mayLackVoters = has(causes, member, ["cut path"]) && affectedNodes.size > 1;
+  return hasLeaderRestarted || isNameless || mayLackVoters || has(ofLeader, member, ["cut path"]);
 }
 
 /** Whether the member is a standby, and the leader gets a definite error at its address. */
