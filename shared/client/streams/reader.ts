@@ -57,7 +57,10 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
   /** The highest id that is known to exist. */
   #head = 0;
   #page: readonly Stored[] = [];
-  /** S6: how many reads of the source had begun when this reader began, or got its last page. */
+  /**
+   * S6: the source's count of reads when this reader began, or got its last page. Those reads may
+   * predate a delete, so it shares only later ones.
+   */
   #staleReads: number;
   /** Ends the wait for the cluster, or for a new message. */
   #interrupt: () => void = () => {};
@@ -200,7 +203,7 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
     return decodePage(await this.#readChunks(this.#lastId, head), this.#lastId);
   }
 
-  /** The readers that share a page all count before any of them resumes, so they share the next one, too. */
+  /** Readers that share a page update `#staleReads` before any of them resumes, so they share the next one, too. */
   #readChunks(after: number, head: number): Promise<readonly Entry[]> {
     const { source } = this.#host;
     const countStaleReads = (): void => void (this.#staleReads = source.readsBegun);

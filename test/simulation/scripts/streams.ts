@@ -445,6 +445,8 @@ export const STREAM_SCRIPTS: Scripts = {
     withoutRule: "CURSOR_EXPIRED",
   },
 
+  // A read of the first page is slow, while the stream is deleted and begins again. Then a second
+  // reader starts in the same client.
   "S6-shared": {
     run(cluster) {
       const { world } = cluster;
