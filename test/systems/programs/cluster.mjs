@@ -1,4 +1,5 @@
 // A test cluster whose coordinator is its third voter.
+import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { startCluster } from "holdfast/testing";
@@ -9,8 +10,10 @@ const kv = await cluster.connect(PATIENT);
 await kv.put("apple", "1");
 
 let answering = 0;
+const deadline = Date.now() + 2 * PATIENT.timeoutMs;
 while (answering < 3) {
   const { output } = await command("runtime", ["status", "--json", "--connect", cluster.addresses[0]]);
+  assert(Date.now() < deadline, `the third voter does not answer: ${output}`);
   answering = (JSON.parse(output).voters ?? []).filter(({ answers }) => answers).length;
 }
 // Without the coordinator's vote, one node is no majority, and no new leader can be elected.
