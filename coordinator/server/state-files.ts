@@ -22,6 +22,7 @@ import type { ClusterId } from "../../shared/model/record.ts";
 import { clearTimeout, setTimeout } from "../../shared/process/timers.ts";
 import { causeOf, makeDirectory, writeForOwnerBlocking } from "../../shared/process/ownership.ts";
 import { readFileSync, rmSync } from "../../shared/process/stat-calls.ts";
+import { IS_WINDOWS } from "../../shared/process/windows.ts";
 import type { LocalVoterFile } from "../core/election/local-voter.ts";
 
 /** Coordinators that can share one cluster file. */
@@ -150,7 +151,8 @@ export class CoordinatorFiles {
   /** Other content is no damage, because coordinators can share a cluster file. */
   async #isLost(file: string): Promise<boolean> {
     try {
-      if (checkedFields(await readFile(file, "utf8"))) return false;
+      // On Windows, a pending read would keep the file open while a blocking write waits to replace it.
+      if (checkedFields(IS_WINDOWS ? readFileSync(file, "utf8") : await readFile(file, "utf8"))) return false;
     } catch (error) {
       return ["ENOENT", "EIO"].includes((error as NodeJS.ErrnoException).code ?? "");
     }

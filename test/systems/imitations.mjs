@@ -91,6 +91,7 @@ export function imitateWindows(hasExclusiveOpen = true) {
   if (hasExclusiveOpen) imitateExclusiveOpen(0x1000_0000, "EBUSY");
   imitateNamedPipes();
   refuseWhatAHandleMayNot();
+  refuseToReplaceWhatIsRead();
   imitateVirusScanner();
   for (const name of ["getuid", "geteuid", "getgid", "getegid"]) delete process[name];
   os.constants.errno = { ...os.constants.errno, EDQUOT: undefined };
@@ -114,6 +115,20 @@ function refuseWhatAHandleMayNot() {
       await truncate(bytes);
     });
     return handle;
+  });
+}
+
+/** A file cannot be replaced while it is open, even if this process has opened it. */
+function refuseToReplaceWhatIsRead() {
+  const reads = new Set();
+  wrap(fs.promises, "readFile", (readFile, file, options) => {
+    const read = { file };
+    reads.add(read);
+    return readFile(file, options).finally(() => reads.delete(read));
+  });
+  wrap(fs, "renameSync", (rename, from, to) => {
+    if ([...reads].some(({ file }) => file === to)) throw systemError("EPERM", "rename");
+    rename(from, to);
   });
 }
 
