@@ -29,7 +29,6 @@ const REFUSAL = {
 
 export const ON_WINDOWS: readonly Expectation[] = [
   ...EVERYWHERE,
-  ["a coordinator's own read does not block the write of its vote", "vote.mjs", { warnings: [] }],
   ["damage is not mistaken for a full disk", "damage.mjs", "STORE_FAILED"],
   [
     "the shell and `connect` find the store of a parent folder",

@@ -67,6 +67,10 @@ describe("Windows", () => {
     expect(await resultOf("Windows", program)).toEqual(result);
   });
 
+  test("a coordinator's own read does not block the write of its vote", async () => {
+    expect(await resultOf("Windows", "vote.mjs")).toEqual({ warnings: [] });
+  });
+
   test("in a clone, the help names a command that Windows can start", async () => {
     const { stdout } = await startProgram("runtime", ["--help"], folder, on("Windows")).ended;
     expect(stdout).toContain("`node runtime help`");

@@ -1,4 +1,5 @@
 // A coordinator writes its vote in every iteration, also while it checks that the file is intact.
+// It needs a clone, because the package has only bundles.
 import { CoordinatorFiles } from "./node_modules/holdfast/dist/coordinator/server/state-files.js";
 import { report } from "./holdfast.mjs";
 
