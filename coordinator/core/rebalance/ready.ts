@@ -85,11 +85,17 @@ function deadAmong({ peers, timers }: Nodes, nodes: readonly NodeId[]): NodeId[]
   return nodes.filter((id) => peers.get(id)?.state(timers.now) === "down");
 }
 
-/**
- * What operators read about these slots, and what they can do.
- * @param isBlocked Whether a command waits for that, so that the same terminal takes no other.
- */
-export function lostText(epoch: Epoch, { count, nodes }: LostSlots, isBlocked = false): string {
+interface Obstacles {
+  /** A command waits for the slots, so that the same terminal takes no other. */
+  readonly isBlocked?: boolean;
+  /** A removal would wait for a majority of the voters, and run when the nodes are back. */
+  readonly lacksVoters?: boolean;
+}
+
+/** What operators read about these slots, and what they can do. */
+export function lostText(epoch: Epoch, { count, nodes }: LostSlots, obstacles: Obstacles = {}): string {
+  const { isBlocked = false, lacksVoters = false } = obstacles;
+  const recover = lacksVoters ? "first choose new voters (see recover --help), and then " : "";
   const names = [...nodes];
   const slots = count === 1 ? "1 slot has" : `${count} slots have`;
   const them = names.length === 1 ? "it" : "them";
@@ -98,7 +104,7 @@ export function lostText(epoch: Epoch, { count, nodes }: LostSlots, isBlocked = 
     names.length > 1 ? "type each of these in its own terminal" : `type${isBlocked ? " in another terminal" : ""}`;
   const removals = names.map((id) => `removenode ${id} --force`).join(", ");
   const first = [`Start ${them} again`, ...staleAdvice(epoch, nodes)];
-  return `${slots} too few copies left without ${nodesText(names)}. ${first.join(". ")}. Only if that data is lost for good, ${type}: ${removals}`;
+  return `${slots} too few copies left without ${nodesText(names)}. ${first.join(". ")}. Only if that data is lost for good, ${recover}${type}: ${removals}`;
 }
 
 export function waitingText(nodes: ReadonlySet<NodeId>): string {

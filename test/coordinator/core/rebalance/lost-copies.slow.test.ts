@@ -45,6 +45,7 @@ test("the leader restores every slot that has a majority, and the others when a 
   const nodes = world.ask({ op: "nodes" })["nodes"] as Message[];
   const afterReason = (problem: unknown): string => String(problem).replace(/^cannot reach .*? --advertise\. /, "");
   expect(nodes.filter(({ problem }) => LOST.test(afterReason(problem))).map(({ id }) => id)).toEqual(["A"]);
+  expect(JSON.stringify(nodes)).not.toContain("recover --help");
   world.startNode(at("B"));
   world.runUntil(() => liveCopies()[3] === 64 && state().operations.length === 0, 60_000);
   expect(readable()).toEqual(KEYS);

@@ -138,3 +138,11 @@ test.each(PAIRS)("A: %s, B: %s. Only nodes that may have stopped are to be given
   const removals = JSON.stringify(nodes).match(/removenode \w+ --force/g) ?? [];
   expect(removals).toEqual([ofA, ofB].includes("another node") ? [] : ["removenode A --force", "removenode B --force"]);
 });
+
+test("without a majority of the voters, the advice names recover first, because a removal would wait", () => {
+  const { world } = threeNodes();
+  for (const address of [B, C]) world.crashNode(address);
+  world.runFor(10_000);
+  const nodes = JSON.stringify(world.ask({ op: "status" })["nodes"]);
+  expect(nodes).toMatch(/lost for good, first .*recover --help.* removenode B --force/);
+});
