@@ -5,6 +5,8 @@ import { tmpdir } from "node:os";
 import { startCluster } from "holdfast/testing";
 import { command, PATIENT, report } from "./holdfast.mjs";
 
+/** A run that was killed may have left files. */
+const earlier = new Set(readdirSync(tmpdir()));
 const cluster = await startCluster({ nodes: 2, electionTimeoutMs: PATIENT.timeoutMs });
 const kv = await cluster.connect(PATIENT);
 await kv.put("apple", "1");
@@ -24,4 +26,4 @@ const later = await cluster.connect(PATIENT);
 await cluster.startNode("B");
 const apple = (await later.get("apple")).text();
 await cluster.close();
-report({ apple, left: readdirSync(tmpdir()).filter((name) => name.startsWith("holdfast-")) });
+report({ apple, left: readdirSync(tmpdir()).filter((name) => name.startsWith("holdfast-") && !earlier.has(name)) });
