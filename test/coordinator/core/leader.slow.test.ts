@@ -11,7 +11,7 @@ simulateSlots(); // the long iterations are those that go through all slots
 
 const STANDBY = "127.0.0.1:7402";
 /** The collector adds to some iterations, but not to the same ones in each run. */
-const RUNS = 5;
+const RUNS = 12;
 /** Of the CPU time of a whole start. A share holds on machines of any speed. */
 const SHARE_MAX = 0.08;
 
