@@ -12,7 +12,7 @@ simulateSlots(); // the long iterations are those that go through all slots
 const STANDBY = "127.0.0.1:7402";
 /** The collector adds to some iterations, but not to the same ones in each run. */
 const RUNS = 12;
-/** Of the CPU time of a whole start. A share holds on machines of any speed. */
+/** Of the CPU time of a whole start. A share depends less on the machine than a duration does. */
 const SHARE_MAX = 0.08;
 
 /** @returns the CPU time of each iteration from now on */
