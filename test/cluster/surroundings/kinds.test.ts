@@ -17,6 +17,10 @@ const PROGRAMS: Readonly<Record<string, readonly Cause[]>> = {
   "a standby with a wrong token": [{ kind: "wrong token", member: "c2", restarts: true }],
   "a running standby with another CA": [{ kind: "another CA", member: "c2", restarts: false }],
   "a standby that is cut off from a voter": [{ kind: "cut path", member: "c2", other: "n3" }],
+  "a leader that is cut off from two voters": [
+    { kind: "cut path", member: "c1", other: "n1" },
+    { kind: "cut path", member: "c1", other: "n2" },
+  ],
   "a dead node and a stalling leader": [STALLS, { kind: "dead node", member: "n3", by: "kill" }],
   "a moved node and a stalling leader": [STALLS, { kind: "moved node", member: "n1" }],
   "a full log pipe": [{ kind: "full log pipe", member: "c1" }],

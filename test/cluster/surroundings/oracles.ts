@@ -89,10 +89,17 @@ function isUnknown({ leader }: Site, causes: readonly Cause[], member: Member): 
   const hasLeaderRestarted = ofLeader.some((cause) => "restarts" in cause && cause.restarts);
   // With only a wrong name, it still reaches the leader.
   const isNameless = has(causes, member, OF_NAMES) && causes.length > 1;
-  // Without a majority of the voters, it cannot find a new leader.
-  const affectedNodes = new Set(causes.flatMap(membersOf).filter(isNode));
-  const mayLackVoters = has(causes, member, ["cut path"]) && affectedNodes.size > 1;
-  return hasLeaderRestarted || isNameless || mayLackVoters || has(ofLeader, member, ["cut path"]);
+  return (
+    hasLeaderRestarted || isNameless || isCutOffFromMajority(causes, member) || has(ofLeader, member, ["cut path"])
+  );
+}
+
+/** Whether a cut leaves a coordinator with one voter at most, so that it cannot find a new leader. */
+function isCutOffFromMajority(causes: readonly Cause[], coordinator: Member): boolean {
+  const hidesNodes = (cause: Cause): boolean =>
+    cause.kind === "cut path" ? membersOf(cause).includes(coordinator) : cause.kind !== "full log pipe";
+  const hidden = new Set(causes.filter(hidesNodes).flatMap(membersOf).filter(isNode));
+  return has(causes, coordinator, ["cut path"]) && hidden.size > 1;
 }
 
 /** Whether the member is a standby, and the leader gets a definite error at its address. */
