@@ -7,6 +7,8 @@
 // docs/old-releases.md forbids beside them.
 import { expect, onTestFinished, test } from "vitest";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
+import { isFinal } from "../../../shared/client/requests/retries/retry-transient.ts";
+import type { KvError } from "../../../shared/errors.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { sleep } from "../../simulation/workloads/application.ts";
 import { StreamUsers } from "../../simulation/workloads/streams.ts";
@@ -45,8 +47,17 @@ async function disturb(link: SlowLink, random: Random, signal: AbortSignal): Pro
   }
 }
 
+/** A client gives up its connection to a starved leader. Only an older message then settles an add (S3). */
 async function addWithoutPause(kv: KvClient, signal: AbortSignal): Promise<void> {
-  for (let number = 0; !signal.aborted; number++) await kv.stream("chat").add(`busy/${number}`);
+  let hasOlderMessage = false;
+  for (let number = 0; !signal.aborted; number++) {
+    try {
+      await kv.stream("chat").add(`busy/${number}`);
+      hasOlderMessage = true;
+    } catch (error) {
+      if (hasOlderMessage || !isFinal(error) || (error as KvError).outcome !== "unknown") throw error;
+    }
+  }
 }
 
 test.skipIf(!hasReleases()).each(seeds)("seed %i: writers and readers of all releases share streams", async (seed) => {
@@ -88,7 +99,10 @@ test.skipIf(!hasReleases()).each(seeds)("seed %i: writers and readers of all rel
       await Promise.all([round().then(() => (hasEnded = true)), until(`a round of client ${number}`, () => hasEnded)]);
     }
   };
-  await Promise.all([Promise.all(rounds.map(work)).finally(() => stop.abort()), background]);
+  const working = Promise.all(rounds.map(work)).finally(() => stop.abort());
+  // Even after a failure, nothing may run on into the next file.
+  await Promise.allSettled([working, background]);
+  await Promise.all([working, background]);
 
   const stored = new Map((await toArray(near.scan({ values: true }))).map((entry) => [entry.key, entry.text()]));
   expect(users.violation ?? users.judge((key) => stored.get(key)), trace.join("\n")).toBeUndefined();
