@@ -132,6 +132,15 @@ describe.skipIf(!HAS_PACKAGES)("queries", () => {
     await fc.assert(property, { numRuns: LONG ? 300 : 30 });
   });
 
+  test.for(["a_n", "a%n"])("take no character of %s for a wildcard", async (value) => {
+    const app = await Application.start(kv);
+    for (const name of ["ann", value]) await app.create("user", { email: name, name });
+    for (const operator of ["contains", "starts_with", "ends_with"] as const) {
+      const found = await app.adapter.findMany({ model: "user", where: [{ field: "name", operator, value }] });
+      expect(found).toMatchObject([{ name: value }]);
+    }
+  });
+
   test("find nothing for a value that is missing or of another form, and refuse nonsense", async () => {
     const app = await Application.start(kv);
     await app.create("user", { id: "7", email: "7" });

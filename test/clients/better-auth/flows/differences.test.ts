@@ -36,7 +36,6 @@ async function firstListed(app: Application): Promise<unknown> {
 const DIFFERENCES: readonly [name: string, probe: Probe, onSqlite: unknown, onHoldfast: unknown][] = [
   ["the order without sortBy", firstListed, "first", "oldest"],
   ["a search in another case", matches({}, { field: "name", operator: "contains", value: "ANN" }), 1, 0],
-  ["a search with a wildcard", matches({}, { field: "name", operator: "contains", value: "a_n" }), 1, 0],
   ["case beyond ASCII", matches({ name: "É" }, { field: "name", value: "é", mode: "insensitive" }), 0, 1],
   ["text against a number", matches({ age: "many" }, { field: "age", operator: "gt", value: 5 }), 1, 0],
   ["2 in a field for booleans", matches({ emailVerified: 2 }, { field: "emailVerified", value: false }), 0, 1],
