@@ -9,8 +9,6 @@ import { lifetimeOf } from "../sequencer/apply-update.ts";
 import type { Epoch } from "../epoch.ts";
 import type { ReadOutcome } from "../sequencer/operation.ts";
 
-const GENERATION_MS = 5_000;
-
 /** The latest state of a key. Without a value, it is absent. */
 export interface KeyState extends Omit<Extract<ReadOutcome, { readonly type: "value" }>, "type" | "stale"> {
   readonly key: string;
@@ -31,9 +29,9 @@ export class ChangeLines {
   readonly #epoch: Epoch;
   #young = new Map<string, Sent>();
   #old = new Map<string, Sent>();
-  #rotatedAt = 0;
+  #generation = 0;
   /** The reads in flight, oldest first. Each may have missed the versions after its start. */
-  readonly #reads = new Set<{ readonly startedAt: number }>();
+  readonly #reads = new Set<{ readonly generation: number }>();
 
   constructor(epoch: Epoch) {
     this.#epoch = epoch;
@@ -63,18 +61,16 @@ export class ChangeLines {
 
   /** @returns a function to call once the lines for what was read are made */
   readBegan(): () => void {
-    const read = { startedAt: this.#epoch.timers.now };
+    const read = { generation: this.#generation };
     this.#reads.add(read);
     return () => void this.#reads.delete(read);
   }
 
   /** Forgets the versions that no read in flight can have missed. */
   rotate(): void {
-    const { now } = this.#epoch.timers;
-    if (now - this.#rotatedAt < GENERATION_MS) return;
     const [oldest] = this.#reads;
-    if (oldest && oldest.startedAt < this.#rotatedAt) return;
-    this.#rotatedAt = now;
+    if (oldest && oldest.generation < this.#generation) return;
+    this.#generation++;
     this.#old = this.#young;
     this.#young = new Map();
   }
