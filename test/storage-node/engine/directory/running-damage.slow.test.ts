@@ -50,6 +50,7 @@ class Trial {
     const harness = this.#harness;
     for (let rounds = this.#history.below(5); rounds > 0; rounds--) await this.#grow();
     await harness.engine.checkpointed();
+    await harness.engine.checkpointed(); // the writes beside the first may have made another due
     await until("the next segment", () => this.#isPrepared());
     harness.messages.length = 0;
     const count = this.#oneOf([0, 1, 1, 1, 1, 1, 1, 2, 2, 2]);
