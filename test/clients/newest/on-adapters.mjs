@@ -13,7 +13,8 @@ import { bullmqBackend } from "holdfast/bullmq";
 import { KeyvStore } from "holdfast/keyv";
 import { RateLimitStore } from "holdfast/rate-limit";
 import { startCluster } from "holdfast/testing";
-import { Keyv } from "keyv5"; // the libraries on top of Keyv need that one
+import { Keyv } from "keyv";
+import { Keyv as Keyv5 } from "keyv5"; // most libraries on top of Keyv need that one
 
 const TIMEOUT_MS = 60_000;
 const cluster = await startCluster({ electionTimeoutMs: 60_000 });
@@ -21,7 +22,7 @@ const kv = await cluster.connect({ timeoutMs: TIMEOUT_MS });
 after(() => cluster.close());
 setDefaultBackendFactory(bullmqBackend(kv));
 
-const keyvIn = (prefix) => new Keyv({ store: new KeyvStore(kv, { prefix }) });
+const keyvIn = (prefix, Version = Keyv5) => new Version({ store: new KeyvStore(kv, { prefix }) });
 const keysIn = async (prefix) => (await kv.scanPage({ prefix })).keys;
 
 async function startNest(t, metadata) {
@@ -51,7 +52,7 @@ void test("cache-manager", async () => {
 
 void test("cacheable", async () => {
   const { Cacheable } = await import("cacheable");
-  const [writer, reader] = [1, 2].map(() => new Cacheable({ secondary: keyvIn("cacheable:") }));
+  const [writer, reader] = [1, 2].map(() => new Cacheable({ secondary: keyvIn("cacheable:", Keyv) }));
   await writer.set("a", 1, "1h");
   await writer.setMany([{ key: "b", value: 2 }]);
   assert.deepEqual([await reader.get("a"), await reader.getMany(["b", "c"])], [1, [2, undefined]]);
