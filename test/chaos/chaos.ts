@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { ClosedLoop } from "../bench/load/closed-loop.ts";
 import { openDriver } from "../bench/systems/driver.ts";
 import { keyOf, valueOf, workload } from "../bench/load/workload.ts";
-import { IMPATIENT } from "../support/patient.ts";
+import { IMPATIENT, PATIENT } from "../support/patient.ts";
 import { closeClusters, ClusterProcess } from "../support/processes/cluster-process.ts";
 import { type CounterReport, Counters } from "../support/load/counters.ts";
 import { GreedyClients, type Place } from "../support/load/greedy-clients.ts";
@@ -205,8 +205,9 @@ async function withGreedyClients(
   seed: number,
   cause: () => Promise<FaultReport>,
 ): Promise<FaultReport> {
+  // The readers need this value. The driver's puts may time out.
+  await cluster.call({ op: "put", key: keyOf(0), value: valueOf(LARGE_PUTS.valueBytes), ...PATIENT });
   const driver = await openDriver({ store: "holdfast", address: cluster.addresses.join(",") }, LARGE_PUTS);
-  await driver.caller(0).put(keyOf(0), valueOf(LARGE_PUTS.valueBytes));
   const writing = new ClosedLoop(LARGE_PUTS, seed);
   const written = writing.start(driver);
   const readers = new GreedyClients();
