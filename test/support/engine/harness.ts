@@ -141,6 +141,8 @@ export class DiskHarness implements EngineHarness {
   readonly messages: string[] = [];
   readonly #options: Partial<DiskEngineOptions>;
   #engine: DiskEngine | undefined;
+  /** An engine never reports what was durable before it opened. */
+  #positionAtOpen = 0;
 
   private constructor(directory: string, options: Partial<DiskEngineOptions>) {
     this.directory = directory;
@@ -167,8 +169,8 @@ export class DiskHarness implements EngineHarness {
     return this.reported.positions;
   }
 
-  settled(position: number): Promise<void> {
-    return this.reported.settled(position);
+  async settled(position: number): Promise<void> {
+    if (position > this.#positionAtOpen) await this.reported.settled(position);
   }
 
   counted(): Promise<void> {
@@ -201,6 +203,7 @@ export class DiskHarness implements EngineHarness {
       events: this.reported.events,
       log: (message) => this.messages.push(message),
     });
+    this.#positionAtOpen = this.#engine.position;
   }
 
   async dispose(): Promise<void> {

@@ -212,8 +212,7 @@ async function tryDamage({ history, hasLog }: Original, directory: string, rando
   if (failed.length > 0) expect(engine.damage?.slots).toEqual(expect.arrayContaining(failed.map(([slot]) => slot)));
   const replaced = new Set([...failed.slice(0, 20), ...registers.filter(() => random() < 0.05)]);
   const after = registers.map((each): Register => (replaced.has(each) ? [each[0], each[1], REPLACEMENT] : each));
-  const writes = [...replaced].map(([slot, key]) => write(key, REPLACEMENT, slot));
-  if (writes.length > 0) await harness.settled(engine.append(writes)); // an empty append is never reported
+  await harness.settled(engine.append([...replaced].map(([slot, key]) => write(key, REPLACEMENT, slot))));
   const { isFrozen } = engine;
   if (!isFrozen) await harness.compact();
   if (!isFrozen) await engine.verify();
