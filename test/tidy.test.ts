@@ -159,8 +159,9 @@ const SAMPLES: Record<keyof typeof RULES, Sample> = {
     bad: [
       file("test/a.test.ts", "const seed = Date.now() % 1_000;\nasync function until() {}"),
       file("test/b.test.ts", "await connect(address, { timeoutMs: 30_000 });"),
+      file("test/c.test.ts", 'test("damages", { timeout: 0 }, damage);'),
     ],
-    complaints: 3,
+    complaints: 4,
     good: [
       file("test/a.test.ts", 'await connect(address, { timeoutMs: 50 });\nrun("open(d, { timeoutMs: 60_000 })");'),
       file("test/support/polling.ts", "export async function until() {}"),

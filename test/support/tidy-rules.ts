@@ -183,6 +183,7 @@ const OWN_HELPERS = [
   ["seed.ts", /\bMath\.random\(|\bDate\.now\(\) %|\brandomInt\(/],
   ["polling.ts", /\bfunction (?:until|soon)\b|\bvi\.wait(?:For|Until)\(/],
   ["patient.ts", /\b(?:connect|open|openSession)\(.*\btimeoutMs: \d\d_000|\bconst PATIENT\b/],
+  ["long.ts", /\btimeout: (?:0|Infinity)\b/],
 ] as const;
 
 export const testsShareTheirHelpers: Rule = (files) =>

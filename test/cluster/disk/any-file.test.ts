@@ -6,7 +6,7 @@ import fs from "node:fs";
 import { crc32 } from "node:zlib";
 import { afterAll, expect, test } from "vitest";
 import { damageAnyOf, looksNewer, oneOf } from "../../support/engine/any-file.ts";
-import { LONG } from "../../support/long.ts";
+import { LONG, sizedBy } from "../../support/long.ts";
 import { closeClusters, ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { startProgram } from "../../support/processes/node-process.ts";
 import { seededRandom } from "../../support/random.ts";
@@ -44,7 +44,7 @@ async function ownValues(cluster: DamagedCluster): Promise<Map<string, string>> 
   return values;
 }
 
-test("one node of three is damaged in any file: no answer is wrong, and it heals", { timeout: 0 }, async () => {
+test("one node of three is damaged in any file: no answer is wrong, and it heals", sizedBy("DAMAGES"), async () => {
   await eachDamage(10, async (cluster, random) => {
     const { processes } = cluster;
     const id = oneOf(IDS, random);
@@ -69,63 +69,71 @@ test("one node of three is damaged in any file: no answer is wrong, and it heals
   });
 });
 
-test("three running nodes each have a flipped bit in another value: a scrub mends all", { timeout: 0 }, async () => {
-  await eachDamage(3, async (cluster, random) => {
-    const values = await ownValues(cluster);
-    for (const id of IDS) if (random() < 0.5) await cluster.checkpoint(id);
-    if (random() < 0.7) await cluster.write(random);
-    for (const [id, value] of values) cluster.flipValue(id, value, random);
-    await cluster.expectThreeIntactCopies(IDS);
-  });
-});
+test(
+  "three running nodes each have a flipped bit in another value: a scrub mends all",
+  sizedBy("DAMAGES"),
+  async () => {
+    await eachDamage(3, async (cluster, random) => {
+      const values = await ownValues(cluster);
+      for (const id of IDS) if (random() < 0.5) await cluster.checkpoint(id);
+      if (random() < 0.7) await cluster.write(random);
+      for (const [id, value] of values) cluster.flipValue(id, value, random);
+      await cluster.expectThreeIntactCopies(IDS);
+    });
+  },
+);
 
-test("three stopped nodes each have a damaged log: the manual's steps recover all keys", { timeout: 0 }, async () => {
-  await eachDamage(2, async (cluster, random) => {
-    const { processes } = cluster;
-    const values = await ownValues(cluster);
-    const signal = oneOf(["SIGTERM", "SIGKILL"] as const, random);
-    // After a crash, a damaged last batch is a torn write.
-    if (signal === "SIGKILL" || random() < 0.5) await cluster.writeAlone("later");
-    const { epoch } = await processes.call({ op: "status" });
-    const stopsCoordinator = random() < 0.5;
-    cluster.note(`all nodes get ${signal}, and the coordinator ${stopsCoordinator ? "too" : "keeps running"}`);
-    if (stopsCoordinator) await processes.killCoordinator(undefined, signal);
-    await Promise.all(IDS.map((id) => processes.kill(id, signal)));
-    for (const [id, value] of values) cluster.flipValue(id, value, random);
+test(
+  "three stopped nodes each have a damaged log: the manual's steps recover all keys",
+  sizedBy("DAMAGES"),
+  async () => {
+    await eachDamage(2, async (cluster, random) => {
+      const { processes } = cluster;
+      const values = await ownValues(cluster);
+      const signal = oneOf(["SIGTERM", "SIGKILL"] as const, random);
+      // After a crash, a damaged last batch is a torn write.
+      if (signal === "SIGKILL" || random() < 0.5) await cluster.writeAlone("later");
+      const { epoch } = await processes.call({ op: "status" });
+      const stopsCoordinator = random() < 0.5;
+      cluster.note(`all nodes get ${signal}, and the coordinator ${stopsCoordinator ? "too" : "keeps running"}`);
+      if (stopsCoordinator) await processes.killCoordinator(undefined, signal);
+      await Promise.all(IDS.map((id) => processes.kill(id, signal)));
+      for (const [id, value] of values) cluster.flipValue(id, value, random);
 
-    cluster.note("all start, and have to keep their files");
-    const before = checksumsOf(cluster);
-    if (stopsCoordinator) await processes.startCoordinator();
-    await Promise.all(IDS.map((id) => processes.startNode(id)));
-    await Promise.all(IDS.map((id) => processes.kill(id, "SIGTERM")));
-    expect(checksumsOf(cluster)).toEqual(before);
+      cluster.note("all start, and have to keep their files");
+      const before = checksumsOf(cluster);
+      if (stopsCoordinator) await processes.startCoordinator();
+      await Promise.all(IDS.map((id) => processes.startNode(id)));
+      await Promise.all(IDS.map((id) => processes.kill(id, "SIGTERM")));
+      expect(checksumsOf(cluster)).toEqual(before);
 
-    for (const id of IDS) {
-      const salvage = startProgram("runtime", ["compact", id, "--salvage", "--json"], processes.folder);
-      const { code, stdout, stderr } = await salvage.ended;
-      cluster.note(`compact ${id} --salvage has ended with ${code}: ${stdout}${stderr}`);
-      expect(JSON.parse(stdout)).toMatchObject({ nodes: [{ salvage: { log: expect.anything() } }] });
-    }
-    cluster.note("all start with --accept-old-data, and then repair runs");
-    await Promise.all(IDS.map((id) => processes.startNode(id, [], ["--accept-old-data"])));
-    await processes.healthy();
-    await processes.call({ op: "repair" });
-    const status = await processes.call({ op: "status" });
-    expect(status.epoch - epoch, "skipped epochs (N11)").toBeGreaterThan(100);
-    await cluster.expectRightAnswers();
-    await cluster.expectThreeIntactCopies([]);
+      for (const id of IDS) {
+        const salvage = startProgram("runtime", ["compact", id, "--salvage", "--json"], processes.folder);
+        const { code, stdout, stderr } = await salvage.ended;
+        cluster.note(`compact ${id} --salvage has ended with ${code}: ${stdout}${stderr}`);
+        expect(JSON.parse(stdout)).toMatchObject({ nodes: [{ salvage: { log: expect.anything() } }] });
+      }
+      cluster.note("all start with --accept-old-data, and then repair runs");
+      await Promise.all(IDS.map((id) => processes.startNode(id, [], ["--accept-old-data"])));
+      await processes.healthy();
+      await processes.call({ op: "repair" });
+      const status = await processes.call({ op: "status" });
+      expect(status.epoch - epoch, "skipped epochs (N11)").toBeGreaterThan(100);
+      await cluster.expectRightAnswers();
+      await cluster.expectThreeIntactCopies([]);
 
-    cluster.note("C is damaged again, and keeps its files, because A and B may lack what they have");
-    const value = await cluster.writeAlone("damaged at C");
-    await processes.kill("C", "SIGTERM");
-    cluster.flipValue("C", value, random);
-    await processes.startNode("C");
-    await cluster.settled();
-    const kept = `${processes.dataOf("C")}/before-restored-1`;
-    expect(fs.readdirSync(kept)).toContain("format.json");
-    fs.rmSync(kept, { recursive: true });
-  });
-});
+      cluster.note("C is damaged again, and keeps its files, because A and B may lack what they have");
+      const value = await cluster.writeAlone("damaged at C");
+      await processes.kill("C", "SIGTERM");
+      cluster.flipValue("C", value, random);
+      await processes.startNode("C");
+      await cluster.settled();
+      const kept = `${processes.dataOf("C")}/before-restored-1`;
+      expect(fs.readdirSync(kept)).toContain("format.json");
+      fs.rmSync(kept, { recursive: true });
+    });
+  },
+);
 
 function checksumsOf(cluster: DamagedCluster): string[] {
   const files = IDS.flatMap((id) => cluster.filesOf(id)).filter((file) => !file.endsWith(".sock"));

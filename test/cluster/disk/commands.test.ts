@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 import { open } from "../../../coordinator/embedded/embedded.ts";
 import { verifyDirectory } from "../../../storage-node/engine/directory/offline.ts";
 import { flipBitIn, tableFile, zeroPageOf } from "../../support/engine/table-damage.ts";
-import { LONG, longTest } from "../../support/long.ts";
+import { LONG, longTest, sizedBy } from "../../support/long.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { until } from "../../support/polling.ts";
 import { killingAt, killPoints, listingCalls, wasKilled } from "../../support/processes/kill-points.ts";
@@ -115,7 +115,7 @@ test("both commands refuse an open store, and a directory without data", async (
 
 test.skipIf(!traceable)(
   "a kill at any system call of compact leaves the old table or the new one",
-  { timeout: 0 },
+  sizedBy("KILLS"),
   async () => {
     await createStore();
     const kv = await open(store(), PATIENT);

@@ -3,7 +3,7 @@
 import fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { DiskEngine } from "../../../storage-node/engine/disk-engine.ts";
-import { LONG } from "../../support/long.ts";
+import { LONG, sizedBy } from "../../support/long.ts";
 import { startCluster } from "../../support/test-cluster.ts";
 import { opened, useDataDirectories } from "./folders.ts";
 import { answersOf, programs } from "./programs.ts";
@@ -12,7 +12,7 @@ const PROGRAMS = Number(process.env["PROGRAMS"] ?? (LONG ? 100 : 5));
 
 useDataDirectories();
 
-test("random programs give the same answers on open and on a cluster of three nodes", { timeout: 0 }, async () => {
+test("random programs give the same answers on open and on a cluster of three nodes", sizedBy("PROGRAMS"), async () => {
   const started = vi.spyOn(DiskEngine.prototype, "onDamage");
   const embedded = await opened();
   const engine = started.mock.contexts[0] as DiskEngine;

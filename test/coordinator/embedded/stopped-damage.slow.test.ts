@@ -10,7 +10,7 @@ import { expect, test } from "vitest";
 import { compact, verify } from "../../../coordinator/cli/data-directories.ts";
 import { fencingTokenOf } from "../../../shared/client/locks/lock.ts";
 import { HEADER_BYTES } from "../../../storage-node/engine/wal/format.ts";
-import { LONG } from "../../support/long.ts";
+import { LONG, sizedBy } from "../../support/long.ts";
 import { seededRandom } from "../../support/random.ts";
 import { SEED } from "../../support/seed.ts";
 import { batchesIn, data, folder, opened, useDataDirectories } from "./folders.ts";
@@ -147,7 +147,7 @@ async function judge(directory: string, store: Store, name: string, isFlip: bool
   return outdated.length === 0 ? "salvaged whole" : "salvaged with losses";
 }
 
-test(`${DAMAGES} damages to any file of a stopped store are harmless, or salvaged`, { timeout: 0 }, async () => {
+test(`${DAMAGES} damages to any file of a stopped store are harmless, or salvaged`, sizedBy("DAMAGES"), async () => {
   const outcomes: Record<string, number> = {};
   let store: Store | undefined;
   for (let number = FIRST; number < DAMAGES; number++) {

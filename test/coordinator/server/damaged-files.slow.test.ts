@@ -13,7 +13,7 @@ import type { ClusterFile } from "../../../shared/model/cluster-state.ts";
 import type { ClusterId } from "../../../shared/model/record.ts";
 import { EMBEDDED_NODE } from "../../../shared/net/inside.ts";
 import { damageFile, filesBelow, oneOf } from "../../support/engine/any-file.ts";
-import { LONG } from "../../support/long.ts";
+import { LONG, sizedBy } from "../../support/long.ts";
 import { freePort } from "../../support/ports.ts";
 import { seededRandom } from "../../support/random.ts";
 import { SEED } from "../../support/seed.ts";
@@ -55,7 +55,7 @@ function unlessDamaged(file: string): ClusterFile | undefined {
   }
 }
 
-test.each(["stopped", "running"])("a %s coordinator believes no damaged file", { timeout: 0 }, async (state) => {
+test.each(["stopped", "running"])("a %s coordinator believes no damaged file", sizedBy("DAMAGES"), async (state) => {
   const file = path.join(data, "cluster.json");
   await eachDamage(50, async (damage) => {
     fs.rmSync(data, { recursive: true, force: true });
@@ -78,7 +78,7 @@ test.each(["stopped", "running"])("a %s coordinator believes no damaged file", {
   });
 });
 
-test("up takes the ports that it had, or the usual ones", { timeout: 0 }, async () => {
+test("up takes the ports that it had, or the usual ones", sizedBy("DAMAGES"), async () => {
   const before = process.cwd();
   onTestFinished(() => process.chdir(before));
   process.chdir(folder);
@@ -102,7 +102,7 @@ test("up finds a node that has lost any one file", async () => {
   }
 });
 
-test("a store needs no file outside its node, and sends no tool elsewhere", { timeout: 0 }, async () => {
+test("a store needs no file outside its node, and sends no tool elsewhere", sizedBy("DAMAGES"), async () => {
   const port = await freePort();
   const file = path.join(data, "up", "cluster.json");
   // The position belongs to the log, and to its generator.

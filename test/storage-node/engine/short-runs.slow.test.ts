@@ -10,7 +10,7 @@ import { type FileLayer, realFiles } from "../../../storage-node/engine/wal/file
 import { value, write } from "../../contract/engine.ts";
 import { DiskHistory } from "../../support/engine/disk-history.ts";
 import { DiskHarness, SMALL_LIMITS } from "../../support/engine/harness.ts";
-import { LONG } from "../../support/long.ts";
+import { LONG, sizedBy } from "../../support/long.ts";
 import { seededRandom } from "../../support/random.ts";
 import { SEED } from "../../support/seed.ts";
 
@@ -41,7 +41,7 @@ test.each<[string, Partial<DiskEngineOptions>]>([
   ["a store with a daily check", { mayDeferCheck: true }],
   ["a disk that refuses puts", { files: withFree(0.7 * LIMITS.freeBytesMin) }],
   ["a disk whose reserve is spent", { files: withFree(0.1 * LIMITS.freeBytesMin) }],
-])("short runs do not grow the log of %s", { timeout: 0 }, async (_name, options) => {
+])("short runs do not grow the log of %s", sizedBy("RUNS"), async (_name, options) => {
   const history = new DiskHistory(seededRandom(SEED));
   harness = await DiskHarness.open({ limits: LIMITS, ...options });
   for (let run = 0; run < RUNS; run++) {

@@ -12,7 +12,7 @@ import { readBatch } from "../../../../storage-node/engine/wal/format.ts";
 import { segmentNumber } from "../../../../storage-node/engine/wal/segments.ts";
 import { DiskHistory } from "../../../support/engine/disk-history.ts";
 import { DiskHarness, SMALL_LIMITS } from "../../../support/engine/harness.ts";
-import { LONG } from "../../../support/long.ts";
+import { LONG, sizedBy } from "../../../support/long.ts";
 import { until } from "../../../support/polling.ts";
 import { seededRandom } from "../../../support/random.ts";
 import { SEED } from "../../../support/seed.ts";
@@ -162,7 +162,7 @@ class Trial {
   }
 }
 
-test(`${DAMAGES} random damages under a running engine lose nothing after a scrub`, { timeout: 0 }, async () => {
+test(`${DAMAGES} random damages under a running engine lose nothing after a scrub`, sizedBy("DAMAGES"), async () => {
   const outcomes: Record<string, number> = {};
   const failures: string[] = [];
   for (let number = 0; number < DAMAGES && failures.length < 10; number++) {

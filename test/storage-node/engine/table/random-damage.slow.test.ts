@@ -16,7 +16,7 @@ import { value, write } from "../../../contract/engine.ts";
 import { DiskHistory } from "../../../support/engine/disk-history.ts";
 import { DiskHarness, removeDirectory, SMALL_LIMITS, temporaryDirectory } from "../../../support/engine/harness.ts";
 import { damageTable, tableFile } from "../../../support/engine/table-damage.ts";
-import { LONG } from "../../../support/long.ts";
+import { LONG, sizedBy } from "../../../support/long.ts";
 import { until } from "../../../support/polling.ts";
 import { seededRandom } from "../../../support/random.ts";
 import { SEED } from "../../../support/seed.ts";
@@ -226,7 +226,7 @@ async function tryDamage({ history, hasLog }: Original, directory: string, rando
   return isFound ? "repaired by a write" : "harmless";
 }
 
-test(`${DAMAGES} random damages are found or harmless, and no answer is wrong`, { timeout: 0 }, async () => {
+test(`${DAMAGES} random damages are found or harmless, and no answer is wrong`, sizedBy("DAMAGES"), async () => {
   const outcomes: Record<string, number> = {};
   for (let number = 0; number < DAMAGES; number++) {
     if (!original || number % DAMAGES_PER_HISTORY === 0) {
