@@ -4,6 +4,8 @@ import { DEADLINE_MS_MAX, ELECTION_TIMEOUT_MS_MAX, ELECTION_TIMEOUT_MS_MIN } fro
 
 /** Options for `connect`, `open` and `openSession`. */
 export const PATIENT = { timeoutMs: DEADLINE_MS_MAX } as const;
+/** Options for `connect`, if only the client's operations should have a short timeout. */
+export const PATIENT_CONNECT = { connectTimeoutMs: DEADLINE_MS_MAX } as const;
 
 export const ELECTION_TIMEOUT_MS = ELECTION_TIMEOUT_MS_MAX;
 /** Arguments for `serve`, `up` and a coordinator with a shell. */

@@ -1,5 +1,6 @@
 // Opens the driver of a store: the client library that an application in TypeScript would use.
 import type { KvClient, KvError } from "../../../shared/client/client.ts";
+import { PATIENT_CONNECT } from "../../support/patient.ts";
 import type { Caller, Driver } from "../load/caller.ts";
 import { openEtcd } from "./etcd-driver.ts";
 import { libraryOf } from "./library.ts";
@@ -64,7 +65,8 @@ export async function openClient(
 ): Promise<KvClient> {
   if (store !== "embedded") {
     const { connect } = await libraryOf(".", build);
-    return await connect(address, { timeoutMs: TIMEOUT_MS, ...options, token });
+    const setUp = build === undefined && PATIENT_CONNECT; // an older build refuses the option
+    return await connect(address, { timeoutMs: TIMEOUT_MS, ...setUp, ...options, token });
   }
   const { open } = await libraryOf("./embedded", build);
   const sharing = shared && { shared }; // an older build refuses the option

@@ -8,7 +8,7 @@ import { SessionStore } from "../../../shared/client/adapters/session.ts";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
 import type { ConnectOptions } from "../../../shared/client/values/options.ts";
 import { KvError } from "../../../shared/errors.ts";
-import { PATIENT } from "../../support/patient.ts";
+import { PATIENT, PATIENT_CONNECT } from "../../support/patient.ts";
 import { until } from "../../support/polling.ts";
 import { FakeServer, memory, type Script } from "./fake-server.ts";
 import { followFakeTime, pauseTimeInStalls } from "../../support/fake-time.ts";
@@ -25,7 +25,7 @@ async function start(script?: Script): Promise<FakeServer> {
 }
 
 async function client(addresses: string | string[], options?: ConnectOptions): Promise<KvClient> {
-  const setUp = options?.timeoutMs === undefined ? {} : { connectTimeoutMs: PATIENT.timeoutMs };
+  const setUp = options?.timeoutMs === undefined ? {} : PATIENT_CONNECT;
   const kv = await connect(addresses, { ...setUp, ...options });
   closing.push(() => kv.close());
   return kv;

@@ -1,6 +1,7 @@
 // Clients that increment a few counters while a cluster is killed and frozen around them. Every
 // acknowledged increment has to count exactly once.
 import { connect, type KvClient, KvError } from "../../../shared/client/client.ts";
+import { PATIENT, PATIENT_CONNECT } from "../patient.ts";
 
 const COUNTERS = 4;
 const CALLERS = 16;
@@ -28,7 +29,7 @@ export class Counters {
   #running = true;
 
   static async start(addresses: readonly string[]): Promise<Counters> {
-    return new Counters(await connect(addresses, { timeoutMs: TIMEOUT_MS }));
+    return new Counters(await connect(addresses, { timeoutMs: TIMEOUT_MS, ...PATIENT_CONNECT }));
   }
 
   private constructor(kv: KvClient) {
@@ -60,7 +61,7 @@ export class Counters {
     await Promise.all(this.#callers);
     const wrong: string[] = [];
     for (const { key, values, acknowledged, unknown } of this.#counters) {
-      const value = Number((await this.#kv.get(key))?.text() ?? "0");
+      const value = Number((await this.#kv.get(key, PATIENT))?.text() ?? "0");
       if (value < acknowledged || value > acknowledged + unknown)
         wrong.push(`${key} is ${value} after ${acknowledged} increments and ${unknown} unknown ones`);
       if (values.size !== acknowledged) wrong.push(`${key}: two increments returned the same value`);

@@ -13,7 +13,7 @@ import {
   type OperationHandle,
 } from "../../simulation/checkers/history.ts";
 import { checkHistory } from "../../simulation/checkers/linearizability.ts";
-import { PATIENT } from "../patient.ts";
+import { PATIENT, PATIENT_CONNECT } from "../patient.ts";
 import { seededRandom } from "../random.ts";
 
 export interface LoadOptions {
@@ -116,7 +116,8 @@ export class Load {
     const load = new Load(options);
     const { addresses, clients = 2, callers = 12, timeoutMs = 2_000, connect: open = connect } = options;
     try {
-      for (let client = 0; client < clients; client++) load.#clients.push(await open(addresses, { timeoutMs }));
+      for (let client = 0; client < clients; client++)
+        load.#clients.push(await open(addresses, { timeoutMs, ...PATIENT_CONNECT }));
     } catch (error) {
       await load.close();
       throw error;

@@ -4,6 +4,7 @@
 // Each transfer also writes a key of its own. So at the end, these keys say what every account must
 // have.
 import { connect, type KvClient, KvError } from "../../../shared/client/client.ts";
+import { PATIENT, PATIENT_CONNECT } from "../patient.ts";
 import { seededRandom } from "../random.ts";
 
 const FAMILY = 4;
@@ -41,10 +42,10 @@ export class Transfers {
   #running = true;
 
   static async start(addresses: readonly string[], seed: number): Promise<Transfers> {
-    const kv = await connect(addresses, { timeoutMs: TIMEOUT_MS });
+    const kv = await connect(addresses, { timeoutMs: TIMEOUT_MS, ...PATIENT_CONNECT });
     const opening = kv.atomic();
     for (const account of ACCOUNTS) opening.put(account, String(OPENING_BALANCE));
-    await opening.commit();
+    await opening.commit(PATIENT);
     return new Transfers(kv, seed);
   }
 
@@ -98,7 +99,7 @@ export class Transfers {
     await Promise.all(this.#callers);
     const expected = new Map(ACCOUNTS.map((account) => [account, OPENING_BALANCE]));
     const happened = new Set<string>();
-    for await (const entry of this.#kv.scan({ prefix: PREFIX, values: true })) {
+    for await (const entry of this.#kv.scan({ prefix: PREFIX, values: true, ...PATIENT })) {
       const { from, to, amount } = entry.json<Transfer>();
       happened.add(entry.key);
       expected.set(from, (expected.get(from) ?? 0) - amount);
@@ -108,7 +109,7 @@ export class Transfers {
       if (outcome !== "unknown" && happened.has(id) !== (outcome === "ok"))
         this.#wrong.push(`${id} was ${outcome}, and has ${happened.has(id) ? "" : "not "}happened`);
     for (const [account, balance] of expected) {
-      const found = Number((await this.#kv.get(account))?.text());
+      const found = Number((await this.#kv.get(account, PATIENT))?.text());
       if (found !== balance) this.#wrong.push(`${account} has ${found}, and its transfers make ${balance}`);
     }
     const count = (wanted: string): number => [...this.#outcomes.values()].filter((one) => one === wanted).length;

@@ -3,6 +3,7 @@
 import { connect, type KvClient } from "../../../shared/client/client.ts";
 import type { Change, Watch } from "../../../shared/client/watches/watch.ts";
 import { compare, parsePair, type Version } from "../../../shared/model/record.ts";
+import { PATIENT, PATIENT_CONNECT } from "../patient.ts";
 
 /** Long enough for the watcher to notice that a connection is silent, and to begin again. */
 const CATCH_UP_MS = 15_000;
@@ -27,7 +28,7 @@ export class WatchedKeys {
 
   /** @param prefix Only keys that begin with it are watched. */
   static async start(addresses: readonly string[], prefix: string): Promise<WatchedKeys> {
-    return new WatchedKeys(await connect(addresses), prefix);
+    return new WatchedKeys(await connect(addresses, PATIENT_CONNECT), prefix);
   }
 
   private constructor(kv: KvClient, prefix: string) {
@@ -64,7 +65,7 @@ export class WatchedKeys {
 
   async #compare(): Promise<string[]> {
     const stored = new Map<string, string>();
-    for await (const { key, version } of this.#kv.scan({ prefix: this.#prefix, values: true }))
+    for await (const { key, version } of this.#kv.scan({ prefix: this.#prefix, values: true, ...PATIENT }))
       stored.set(key, version);
     const keys = new Set([...stored.keys(), ...this.#present.keys()]);
     const different = [...keys].filter((key) => stored.get(key) !== this.#present.get(key));
