@@ -37,6 +37,28 @@ test("U4: the TTL counts from before the request, even if the answer takes most 
   expect(signal.aborted).toBe(true);
 });
 
+test.each([1, 2, 5])("U4: the TTL of renewal %d counts from before its request, too", async (renewals) => {
+  const askedAt: number[] = [];
+  const store = {
+    put: async () => {
+      if (askedAt.length > renewals) throw new KvError("TIMEOUT", "a lock that cannot be renewed");
+      askedAt.push(Date.now());
+      await new Promise((resolve) => setTimeout(resolve, 200));
+      return { version: "3.1" };
+    },
+    delete: async () => {},
+  };
+  const acquiring = acquire(store, noQueue, "job", { ttlMs: 1_000 });
+  await vi.advanceTimersByTimeAsync(200);
+  const { signal } = await acquiring;
+  let lostAt = Infinity;
+  signal.addEventListener("abort", () => (lostAt = Date.now()));
+  await vi.advanceTimersByTimeAsync(10_000);
+  const heldMs = lostAt - askedAt[renewals]!;
+  expect(heldMs).toBeGreaterThan(800);
+  expect(heldMs).toBeLessThanOrEqual(1_000);
+});
+
 /** A store whose first answer is late: the lock has expired by then, and another client has it. */
 class LateStore {
   readonly conditions: PutOptions[] = [];
