@@ -10,10 +10,13 @@ import os from "node:os";
 import { defineConfig, type TestProjectInlineConfiguration, type ViteUserConfig } from "vitest/config";
 import { CostReporter } from "./test/support/runner/costs.ts";
 import { FilterReporter } from "./test/support/runner/filters.ts";
+import { checkNumbers } from "./test/support/runner/numbers.ts";
 import { SkipReporter } from "./test/support/runner/skips.ts";
 import { StallReporter } from "./test/support/runner/stalls.ts";
 import { readTests, suitesOf, varyingInLongRuns, withFewSlots } from "./test/support/runner/suites.ts";
 import { tierOf, tiersOfMode } from "./test/support/runner/tiers.ts";
+
+checkNumbers(process.env);
 
 const long = process.env["HOLDFAST_LONG"] === "1";
 const SETUP = "test/support/runner/setup.ts";
