@@ -180,18 +180,18 @@ const isTest = (file: SourceFile): boolean =>
 
 /** Each of these has one home in test/support/. */
 const OWN_HELPERS = [
-  ["seed.ts", /\bMath\.random\(|\bDate\.now\(\) %|\brandomInt\(/],
-  ["polling.ts", /\bfunction (?:until|soon)\b|\bvi\.wait(?:For|Until)\(/],
-  ["patient.ts", /\b(?:connect|open|openSession)\(.*\btimeoutMs: \d\d_000|\bconst PATIENT\b/],
-  ["long.ts", /\btimeout: (?:0|Infinity)\b/],
+  ["SEED", "seed.ts", /\bMath\.random\(|\bDate\.now\(\) %|\brandomInt\(/],
+  ["until", "polling.ts", /\bfunction (?:until|soon)\b|\bvi\.wait(?:For|Until)\(/],
+  ["PATIENT", "patient.ts", /\b(?:connect|open|openSession)\(.*\btimeoutMs: \d\d_000|\bconst PATIENT\b/],
+  ["sizedBy", "long.ts", /\btimeout: (?:0|Infinity)\b/],
 ] as const;
 
 export const testsShareTheirHelpers: Rule = (files) =>
-  OWN_HELPERS.flatMap(([home, pattern]) => {
+  OWN_HELPERS.flatMap(([helper, home, pattern]) => {
     const others = files.filter((file) => isTest(file) && file.path !== `test/support/${home}`);
     // Programs in strings run in other processes, and cannot import the helpers.
     const code = others.map(({ path, text }) => ({ path, text: codeOnly(text) }));
-    return matchingLines(code, pattern, `does the job of test/support/${home}`);
+    return matchingLines(code, pattern, `does the job of a helper: use ${helper} of test/support/${home}`);
   });
 
 function matchingLines(files: readonly SourceFile[], pattern: RegExp, complaint: string): string[] {
