@@ -91,7 +91,7 @@ spec:
             matchLabels: { app.kubernetes.io/name: holdfast, app.kubernetes.io/component: coordinator }
       containers:
         - name: coordinator
-          image: holdfast:0.11.0
+          image: holdfast:0.12.0
           command: [/bin/sh, -c]
           # The first one creates the cluster if all nodes are new. It exits, and is restarted, until the
           # nodes answer. The second one does so until the cluster exists.
@@ -198,7 +198,7 @@ spec:
             matchLabels: { app.kubernetes.io/name: holdfast, app.kubernetes.io/component: node }
       containers:
         - name: node
-          image: holdfast:0.11.0
+          image: holdfast:0.12.0
           command: [/bin/sh, -c]
           args:
             - >-

@@ -32,9 +32,10 @@ export const RELEASES = {
   ninth: "180935a8",
   tenth: "c56ad686",
   eleventh: "7a17ca19",
+  twelfth: "e1b30d24",
 } as const;
 /** New processes work with its servers, and refuse those of the others. */
-export const PREVIOUS_RELEASE = RELEASES.eleventh;
+export const PREVIOUS_RELEASE = RELEASES.twelfth;
 
 /** Whether the history has all releases. A shallow clone has not. */
 export function hasReleases(): boolean {
