@@ -1,4 +1,4 @@
-// Bulk calls on large values. test/compatibility/network.test.ts counts round trips for small ones.
+// Bulk calls on large values. test/round-trips/ counts round trips for small ones.
 import { expect, test } from "vitest";
 import { BATCH_UNITS, READ_UNITS, ReadWindow } from "../../../../../shared/client/requests/bulk/read-window.ts";
 import { LONG } from "../../../../support/long.ts";

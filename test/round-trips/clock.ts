@@ -4,10 +4,9 @@ import timers from "node:timers";
 
 const NEVER_MS = 2 ** 31 - 1;
 
-export class Clock {
+class Clock {
   #stoppedAtMs: number | undefined;
 
-  /** Create it before the library is loaded, which captures these functions. */
   constructor() {
     const now = performance.now.bind(performance);
     performance.now = () => this.#stoppedAtMs ?? now();
@@ -28,3 +27,6 @@ export class Clock {
     this.#stoppedAtMs = performance.now() + ms;
   }
 }
+
+/** Import it before the library, which captures the functions that it replaces. */
+export const clock = new Clock();

@@ -5,11 +5,9 @@
 import { subscribe } from "node:diagnostics_channel";
 import type { Socket } from "node:net";
 import { setImmediate as nextIteration } from "node:timers/promises";
-import type * as Compact from "../../../../shared/protocol/compact.ts";
-import { PATIENCE_MS } from "../answers.ts";
-import { importOfBuild } from "../build.ts";
+import { answersIn, ROW_FIELDS } from "../../shared/protocol/compact.ts";
+import { PATIENT } from "../support/patient.ts";
 
-const { answersIn, ROW_FIELDS } = await importOfBuild<typeof Compact>("dist/shared/protocol/compact.js");
 /** More than a client needs to react to an answer, and to flush its next requests. */
 const ITERATIONS = 10;
 
@@ -83,7 +81,7 @@ export class Lockstep {
         // The server runs on real time, which must not end a request.
         const patient = Buffer.from(chunk)
           .toString()
-          .replaceAll(/"timeoutMs":\d+/g, `"timeoutMs":${PATIENCE_MS}`);
+          .replaceAll(/"timeoutMs":\d+/g, `"timeoutMs":${PATIENT.timeoutMs}`);
         return write(patient, ...(rest as []));
       };
     });

@@ -1,18 +1,18 @@
 // The calls whose round trips are counted. Each row prepares its keys, and returns the call.
 //
 // What scans stays in one partition, so that its pages do not depend on the keys of other rows.
-import type * as Bullmq from "bullmq";
-import type { KvClient } from "../../../../shared/client/client.ts";
-import { all, TTL_MS } from "../answers.ts";
-import { packageOfBuild } from "../build.ts";
-import { type Issues, issuesOf, WEB, withIssues } from "../library/collections.ts";
-import { type Library, track } from "../library/tracking.ts";
+import { Queue, setDefaultBackendFactory } from "bullmq";
+import { addJob, bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
+import { KeyvStore } from "../../shared/client/adapters/keyv.ts";
+import { RateLimitStore } from "../../shared/client/adapters/rate-limit.ts";
+import { SessionStore } from "../../shared/client/adapters/session.ts";
+import { storageDriver } from "../../shared/client/adapters/unstorage.ts";
+import type { KvClient, StandardSchema } from "../../shared/client/client.ts";
 
 interface Surroundings {
   readonly kv: KvClient;
   /** A second client with the same keys. */
   readonly other: KvClient;
-  readonly library: Library;
   readonly connect: () => Promise<KvClient>;
 }
 
@@ -20,6 +20,7 @@ export type Prepare = (surroundings: Surroundings) => Promise<() => unknown>;
 type Table = Readonly<Record<string, Prepare>>;
 
 const PARTITION = "p~";
+const TTL_MS = 10 * 24 * 3_600_000;
 const LASTING = { ttlMs: TTL_MS };
 const SESSION = { cookie: { originalMaxAge: null, expires: null } };
 const KEYS = Array.from({ length: 2_000 }, (_, index) => `key:${index}`);
@@ -49,6 +50,12 @@ function partitionWith(pairs: readonly (readonly [string, string])[]): (given: S
 }
 
 const withKey = partitionWith([["a", "1"]]);
+
+async function all<Item>(items: AsyncIterable<Item>): Promise<Item[]> {
+  const found: Item[] = [];
+  for await (const item of items) found.push(item);
+  return found;
+}
 
 function called(start: (callback: (error?: unknown) => void) => void): Promise<void> {
   return new Promise((resolve, reject) => start((error) => (error instanceof Error ? reject(error) : resolve())));
@@ -82,9 +89,9 @@ const CLIENT: Table = {
     scanPage: (kv) => kv.scanPage(),
     count: (kv) => kv.count({ prefix: "a" }),
     deletePrefix: (kv) => kv.deletePrefix("a"),
-    transaction: (kv) => kv.transaction(async (tx) => tx.putJson("b", await track(tx).get("a"))),
+    transaction: (kv) => kv.transaction(async (tx) => tx.putJson("b", await tx.get("a"))),
     "transaction with a range": (kv) =>
-      kv.transaction(async (tx) => tx.putJson("b", await all(track(tx).scan({ prefix: "range~" })))),
+      kv.transaction(async (tx) => tx.putJson("b", await all(tx.scan({ prefix: "range~" })))),
     lock: (kv) => kv.lock("b", LASTING),
     "lock with waitMs": (kv) => kv.lock("b", { ...LASTING, waitMs: TTL_MS }),
     watch: (kv) => kv.watch().ready,
@@ -104,8 +111,37 @@ const CLIENT: Table = {
   }),
 };
 
+interface Issue {
+  readonly id: string;
+  readonly project: string;
+  readonly slug: string;
+  readonly rank?: number;
+  readonly labels?: readonly string[];
+}
+
+const WEB = { project: "web" };
+const schema: StandardSchema<Issue> = { "~standard": { version: 1, validate: (value) => ({ value: value as Issue }) } };
+
+function issuesOf(kv: KvClient) {
+  return kv.collection("issues", {
+    schema,
+    unique: { slug: ["project", { field: "slug", ignoreCase: true }] },
+    indexes: { rank: { by: ["project"], sort: [{ field: "rank", default: 0 }] }, label: { by: ["labels"] } },
+    version: 1,
+  });
+}
+
+/** Their ids and ranks count from 1. */
+async function withIssues(kv: KvClient, length: number) {
+  const issues = issuesOf(kv);
+  await issues.prepare();
+  const ranks = Array.from({ length }, (_, index) => index + 1);
+  await Promise.all(ranks.map((rank) => issues.insert({ ...WEB, id: String(rank), slug: `issue-${rank}`, rank })));
+  return issues;
+}
+
 /** It has not read its definition yet. */
-async function collection({ kv, other }: Surroundings, prefix: string, records: number): Promise<Issues> {
+async function collection({ kv, other }: Surroundings, prefix: string, records: number) {
   await withIssues(other.prefix(prefix), records);
   return issuesOf(kv.prefix(prefix));
 }
@@ -151,35 +187,34 @@ const COLLECTIONS: Table = {
   }),
 };
 
-async function keyv({ kv, library }: Surroundings): Promise<InstanceType<Library["./keyv"]["KeyvStore"]>> {
-  const store = new library["./keyv"].KeyvStore(kv.prefix(PARTITION));
+async function keyv({ kv }: Surroundings) {
+  const store = new KeyvStore(kv.prefix(PARTITION));
   await store.set("a", "1");
   return store;
 }
 
-async function sessions({ kv, library }: Surroundings): Promise<InstanceType<Library["./session"]["SessionStore"]>> {
-  const store = new library["./session"].SessionStore(kv.prefix(PARTITION), LASTING);
+async function sessions({ kv }: Surroundings) {
+  const store = new SessionStore(kv.prefix(PARTITION), LASTING);
   store.generate = () => {};
   await called((done) => store.set("a", SESSION, done));
   return store;
 }
 
-async function limits({ kv, library }: Surroundings): Promise<InstanceType<Library["./rate-limit"]["RateLimitStore"]>> {
-  const store = new library["./rate-limit"].RateLimitStore(kv.prefix(PARTITION));
+async function limits({ kv }: Surroundings) {
+  const store = new RateLimitStore(kv.prefix(PARTITION));
   store.init({ windowMs: TTL_MS });
   await store.increment("a");
   return store;
 }
 
-async function storage({ kv, library }: Surroundings): Promise<ReturnType<Library["./unstorage"]["storageDriver"]>> {
-  const driver = track(library["./unstorage"].storageDriver(kv.prefix(PARTITION)), "driver");
+async function storage({ kv }: Surroundings) {
+  const driver = storageDriver(kv.prefix(PARTITION));
   await driver.setItem("a", "1");
   return driver;
 }
 
-async function jobs(given: Surroundings): Promise<Surroundings & { readonly queue: Bullmq.Queue }> {
-  const { Queue, setDefaultBackendFactory } = packageOfBuild<typeof Bullmq>("bullmq");
-  setDefaultBackendFactory(given.library["./bullmq"].bullmqBackend(given.kv) as never);
+async function jobs(given: Surroundings): Promise<Surroundings & { readonly queue: Queue }> {
+  setDefaultBackendFactory(bullmqBackend(given.kv) as never);
   const queue = new Queue("mails", { connection: {} });
   await queue.add("welcome", {});
   return { ...given, queue };
@@ -225,7 +260,7 @@ const ADAPTERS: Table = {
   ...rows("Queue", jobs, {
     add: ({ queue }) => queue.add("welcome", {}),
     getJob: ({ queue }) => queue.getJob("1"),
-    addJob: ({ kv, library, queue }) => kv.transaction((tx) => library["./bullmq"].addJob(tx, queue, "welcome", {})),
+    addJob: ({ kv, queue }) => kv.transaction((tx) => addJob(tx, queue, "welcome", {})),
   }),
 };
 
