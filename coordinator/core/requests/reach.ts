@@ -109,7 +109,7 @@ export class ReachCheck {
 /** Undefined if the expected process has answered the probe. */
 export function whyUnreached(result: ProbeResult, expected: Expected): Unreachable | undefined {
   if ("why" in result) return result.why;
-  // Nodes, and coordinators of 0.10.0, name no address.
+  // Nodes name no address.
   const { cluster, incarnation, address = expected.address } = result.hello;
   const isRight = cluster === expected.cluster && incarnation === expected.incarnation && address === expected.address;
   return isRight ? undefined : ANOTHER_NODE;

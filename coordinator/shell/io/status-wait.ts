@@ -94,13 +94,12 @@ async function askToReach(session: Session): Promise<readonly string[]> {
   return (await session.call({ op: "reach" }, undefined, { timeoutMs: REACH_TIMEOUT_MS })).obstacles;
 }
 
-/** A coordinator of 0.10.0 cannot check its peers, and is believed. */
 async function obstaclesOf(who: string, ask: () => Promise<readonly string[]>): Promise<string[]> {
   try {
     return (await ask()).map((obstacle) => `${who} ${obstacle}`);
   } catch (error) {
     if (!(error instanceof KvError)) throw error;
-    return error.code === "UNSUPPORTED_PROTOCOL" ? [] : [`${who} does not answer`];
+    return [`${who} does not answer`];
   }
 }
 

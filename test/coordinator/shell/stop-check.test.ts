@@ -155,8 +155,8 @@ test.concurrent("if the leader does not reach a standby either, the wait gives t
   expect(errors).toContain(`after 1 s, ${standbyProblem}; stop nothing`);
 });
 
-test.concurrent("a standby of 0.10.0, a certificate that expires soon, and nodes out of the shell's reach are none", async () => {
-  const printed = await waitWith(() => Promise.reject(new KvError("UNSUPPORTED_PROTOCOL", "it is older")));
+test.concurrent("a certificate that expires soon, and nodes out of the shell's reach are none", async () => {
+  const printed = await waitWith(() => Promise.resolve({ obstacles: [] }));
   expect(printed).toMatchObject({ status: 0 });
 });
 
