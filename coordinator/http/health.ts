@@ -10,7 +10,7 @@ import { KvError, type ErrorCode } from "../../shared/errors.ts";
 import type { TlsFiles } from "../../shared/net/tls-files.ts";
 import { wallClockMs } from "../../shared/process/clock.ts";
 import type { ClientHelloAnswer, RingAnswer, StatusAnswer } from "../../shared/protocol/client-messages.ts";
-import { PROTOCOL_VERSIONS } from "../../shared/protocol/version.ts";
+import { HELLO } from "../../shared/protocol/version.ts";
 import type { Backend } from "./backend.ts";
 import type { Route } from "./routes.ts";
 
@@ -65,7 +65,7 @@ export function healthRoutes(backend: Backend, tlsFiles: TlsFiles | undefined): 
 
 /** Each check depends on the ones before it, and is omitted if it cannot run. */
 async function checks(backend: Backend): Promise<Check[]> {
-  const hello = await backend.call<"hello">({ op: "hello", versions: PROTOCOL_VERSIONS });
+  const hello = await backend.call<"hello">(HELLO);
   const first = [roleCheck(hello), leaderCheck(hello)];
   if (hello.role !== "leader") return first;
   const [status, ring] = await Promise.all([

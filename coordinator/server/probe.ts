@@ -6,7 +6,7 @@ import { NO_ANSWER, TOKEN_REFUSED } from "../../shared/model/unreachable.ts";
 import { Dialer, type DialerOptions } from "../../shared/net/dialer.ts";
 import { lookupAfresh } from "../../shared/net/lookup.ts";
 import { clearTimeout, setTimeout } from "../../shared/process/timers.ts";
-import { PROTOCOL_VERSIONS } from "../../shared/protocol/version.ts";
+import { HELLO } from "../../shared/protocol/version.ts";
 import { PROBE_MS_MAX, type ProbeResult } from "../core/requests/reach.ts";
 
 /** Never rejects. @param signal Ends the attempt, without an answer. */
@@ -23,7 +23,7 @@ export async function probe(address: string, options: DialerOptions, signal: Abo
       address,
       { ...options, lookup: lookupAfresh },
       {
-        connected: () => dialer.connection?.send({ id: 1, op: "hello", versions: PROTOCOL_VERSIONS }),
+        connected: () => dialer.connection?.send({ id: 1, ...HELLO }),
         lines: ([hello = {}]) => finish(hello["code"] === "UNAUTHORIZED" ? { why: TOKEN_REFUSED } : { hello }),
         disconnected: () => {},
         // A slow lookup outlasts one attempt.

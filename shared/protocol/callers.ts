@@ -11,6 +11,7 @@ import { checkOperation } from "./applications/boundary.ts";
 import type { CallerFields } from "./client-messages.ts";
 import type { Fields } from "./fields.ts";
 import type { Port } from "./roles.ts";
+import { refusalOfOldClient } from "./version.ts";
 
 /** What a connection has presented. */
 export interface Presented {
@@ -40,9 +41,6 @@ interface Caller extends Presented {
 const LOG_INTERVAL_MS = 1_000;
 /** Closed connections that the slow log can still name. */
 const GONE_MAX = 1_024;
-
-const OLD_CLIENT =
-  "this client is too old for an application's token, and would not add the prefix to its keys: upgrade holdfast";
 
 export class Callers {
   readonly #port: Port;
@@ -99,25 +97,24 @@ export class Callers {
   }
 
   /**
-   * Checks the token and the operation of an unparsed line. Its keys still have to be checked
-   * against the result, unless that is undefined: the client is an operator.
+   * Checks the token, the client's revision and the operation of an unparsed line. Its keys still
+   * have to be checked against the result, unless that is undefined: the client is an operator.
    * @throws KvError to refuse the line. Answer it, and then call `refused`.
    */
   admit(client: number, line: Fields): Grant | undefined {
     const caller = this.#apps.size === 0 ? undefined : this.#apps.get(client);
-    if (caller === undefined) return undefined;
-    if (caller.refusal) throw caller.refusal;
-    const grant = caller.grant ?? this.#authenticate(caller, line);
-    checkOperation(this.#port, grant, line);
+    if (caller?.refusal) throw caller.refusal;
+    const grant = caller && (caller.grant ?? this.#authenticate(caller));
+    const tooOld = line["op"] === "hello" && refusalOfOldClient(line, grant !== undefined);
+    if (tooOld) throw this.expel(client, tooOld);
+    if (grant) checkOperation(this.#port, grant, line);
     return grant;
   }
 
-  #authenticate(caller: Caller, line: Fields): Grant {
+  #authenticate(caller: Caller): Grant {
     const found = this.#host.lookUp(caller.identity as AppIdentity);
     if (found instanceof KvError) throw (caller.refusal = found);
-    caller.grant = found;
-    if (caller.isLocal || line["knowsApps"] === true) return found;
-    throw (caller.refusal = new KvError("UNSUPPORTED_PROTOCOL", OLD_CLIENT));
+    return (caller.grant = found);
   }
 
   /**

@@ -14,7 +14,7 @@ import { TokenSet } from "../../shared/net/auth.ts";
 import type { Security } from "../../shared/net/security.ts";
 import { formatAddress, parseAddress } from "../../shared/model/address.ts";
 import { answersIn } from "../../shared/protocol/compact.ts";
-import { PROTOCOL_VERSIONS } from "../../shared/protocol/version.ts";
+import { HELLO } from "../../shared/protocol/version.ts";
 import { NodeServer } from "../../storage-node/server.ts";
 import { ELECTION_TIMEOUT_MS, PATIENT } from "../support/patient.ts";
 import { soon } from "../support/polling.ts";
@@ -123,7 +123,7 @@ export class TeamCluster {
 }
 
 export function hello(token: string, more: Line = {}): Line {
-  return { op: "hello", versions: PROTOCOL_VERSIONS, compact: true, knowsApps: true, token, ...more };
+  return { ...HELLO, compact: true, token, ...more };
 }
 
 export class RawConnection {

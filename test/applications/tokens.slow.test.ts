@@ -133,7 +133,11 @@ describe("a token", () => {
 
   test("that is refused opens nothing, even for requests that follow its hello at once", async () => {
     const token = await cluster.addApp("eager");
-    const hellos = [hello(newAppToken().token), hello(token, { knowsApps: undefined }), hello(token, { versions: 0 })];
+    const hellos = [
+      hello(newAppToken().token),
+      hello(token, { revision: undefined }),
+      hello(token, { compact: 0, position: "" }),
+    ];
     for (const address of [cluster.leader.address, ...cluster.nodeAddresses])
       for (const first of hellos) {
         const raw = cluster.raw(address);

@@ -265,7 +265,7 @@ describe("a node that ends", () => {
   test("N1: keeps its incarnation after SIGKILL, and gets a new one with an empty directory", async () => {
     const first = start();
     const before = await (await linkTo(first)).ask(hello);
-    expect(before).toMatchObject({ id: 1, status: "ok", protocol: 2, role: "node", cluster: null, node: null });
+    expect(before).toMatchObject({ id: 1, status: "ok", role: "node", cluster: null, node: null });
     first.child.kill("SIGKILL");
     expect(await first.ended).toMatchObject({ signal: "SIGKILL" });
     const after = await (await linkTo(start())).ask(hello);

@@ -572,8 +572,6 @@ function addressOf(server: Server): string {
 function answerHello(socket: net.Socket): void {
   socket.on("data", (line) => {
     const { id } = JSON.parse(line.toString()) as { readonly id: number };
-    socket.write(
-      `${JSON.stringify({ id, status: "ok", protocol: 2, role: "standby", epoch: 1, http: "127.0.0.1:1" })}\n`,
-    );
+    socket.write(`${JSON.stringify({ id, status: "ok", role: "standby", epoch: 1, http: "127.0.0.1:1" })}\n`);
   });
 }

@@ -1,7 +1,7 @@
 // Clusters in which an etcd elects the leader. It is down for seconds at a time, and loses calls
 // and answers, besides all other faults.
 import { expect, test } from "vitest";
-import { PROTOCOL_VERSIONS } from "../../shared/protocol/version.ts";
+import { HELLO } from "../../shared/protocol/version.ts";
 import { seedRanges } from "./clean-seeds.ts";
 import { runSeed } from "./run.ts";
 import { withClient } from "./scripts/client-library.ts";
@@ -107,7 +107,7 @@ test("C1: a campaign that began before the cluster was created claims no epoch b
   world.startCoordinator(SECOND);
   world.runFor(1_000);
   // Clients take a leader for deposed if its standby names a higher epoch.
-  const hello = { op: "hello", versions: PROTOCOL_VERSIONS };
+  const hello = HELLO;
   expect(world.ask(hello)).toMatchObject({ role: "leader", epoch: 1 });
   expect(world.ask(hello, 1_000, SECOND)).toMatchObject({ role: "standby", epoch: 1 });
 });

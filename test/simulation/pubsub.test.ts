@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import type { CoordinatorEvent } from "../../coordinator/core/coordinator.ts";
 import { PORT_SILENT_MS_MAX, PORTS_MAX, PUBSUB_WAIT_MS_MIN } from "../../shared/limits.ts";
 import { appIdentity } from "../../shared/net/auth.ts";
-import { PROTOCOL_VERSIONS } from "../../shared/protocol/version.ts";
+import { HELLO } from "../../shared/protocol/version.ts";
 import { RecordingSubscriber } from "../support/recording-subscriber.ts";
 import { cutOffLeader, FAR, NEAR, withPorts } from "./scripts/pubsub.ts";
 import { FIRST, resultOf, ScriptedCluster, SECOND } from "./scripts/script.ts";
@@ -149,7 +149,7 @@ test("an application at the limit of ports, or of waiting requests, cuts off onl
     lines.map((line, index) => ({ type: "line", client, line: { id: 100 + index, ...line } }));
   const listening = (client: number, token: string): CoordinatorEvent[] => [
     { type: "identified", client, peer: "port", identity: appIdentity(token) },
-    ...from(client, { op: "hello", versions: PROTOCOL_VERSIONS, knowsApps: true }, { op: "listen", port: `${client}` }),
+    ...from(client, HELLO, { op: "listen", port: `${client}` }),
   ];
   const refusedIn = (events: CoordinatorEvent[]): number[] => {
     const answers = (core?.handle(events, process.now) ?? []).flatMap((each) => (each.type === "answer" ? [each] : []));

@@ -9,9 +9,10 @@ const ADVICE = "stop all servers, and start them with the new version";
 const PREVIOUS = REVISION - 1;
 const OLDER = REVISION - 2;
 
+/** Changes the revision in the answers of a server. */
 function play(cluster: ScriptedCluster, address: string, revision: number): void {
   cluster.drop(({ from, message }) => {
-    if (from === address && "revision" in message) Object.assign(message, { revision });
+    if (from === address && "status" in message && "revision" in message) Object.assign(message, { revision });
     return false;
   });
 }
@@ -54,4 +55,17 @@ test("an older node gets no write from a new leader, and the others still make a
   });
   expect(cluster.stored(A)).toMatchObject({ value: "old" });
   expect(JSON.stringify(cluster.must({ op: "status" }))).toContain(ADVICE);
+});
+
+test("every hello of a client, a node and a coordinator has the revision", async () => {
+  const cluster = new ScriptedCluster(1, new Set(), {});
+  const revisions = new Set<unknown>();
+  cluster.world.network.onSend = ({ message }) =>
+    void (message["op"] === "hello" && revisions.add(message["revision"]));
+  cluster.startStandby();
+  await withClient(cluster, async (kv) => {
+    cluster.world.crashCoordinator(FIRST);
+    await kv.put(KEY, "new");
+  });
+  expect([...revisions]).toEqual([REVISION]);
 });

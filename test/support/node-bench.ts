@@ -4,7 +4,7 @@
 // and which after that. `crash` starts a new node on the same disk.
 import { assert } from "../../shared/assert.ts";
 import type { Incarnation, Stamp, Version } from "../../shared/model/record.ts";
-import { PROTOCOL_VERSIONS } from "../../shared/protocol/version.ts";
+import { HELLO } from "../../shared/protocol/version.ts";
 import { slotOf } from "../../shared/model/hash.ts";
 import { StorageNode, type NodeEffect } from "../../storage-node/core/node.ts";
 import { MemoryDisk, MemoryEngine } from "./engine/memory-engine.ts";
@@ -61,7 +61,7 @@ export class NodeBench {
 
   /** Sends the hello with which a leader begins each connection. */
   greet(): void {
-    this.send({ op: "hello", versions: PROTOCOL_VERSIONS, cluster: CLUSTER, leader: "127.0.0.1:7401" });
+    this.send({ ...HELLO, cluster: CLUSTER, leader: "127.0.0.1:7401" });
   }
 
   /** Sends a message. Returns the answers that came at once. */

@@ -4,7 +4,7 @@
 
 import { KvError } from "../../../shared/errors.ts";
 import type { Ballot } from "../../../shared/model/record.ts";
-import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
+import { HELLO } from "../../../shared/protocol/version.ts";
 import { type Coroutine, Future, gather, run, sleep, wait } from "../coroutine.ts";
 import type { Epoch } from "../epoch.ts";
 import type { Links } from "../replicas/links.ts";
@@ -92,7 +92,7 @@ export function* confirmSuccessor(links: Links, address: string): Coroutine<KvEr
   const { timers } = links;
   const until = timers.now + links.timeouts.lostMs;
   while (timers.now < until) {
-    const hello = links.to(address).call({ op: "hello", versions: PROTOCOL_VERSIONS }, until - timers.now);
+    const hello = links.to(address).call(HELLO, until - timers.now);
     if ((yield* wait(hello))["role"] === "leader") return undefined;
     yield* wait(sleep(timers, POLL_MS));
   }

@@ -17,7 +17,7 @@ import { type Coroutine, sleep, wait } from "../coroutine.ts";
 import type { FollowAnswer } from "../../../shared/protocol/client-messages.ts";
 import { type Ballot, type ClusterId, compare, type OwnerId, ZERO } from "../../../shared/model/record.ts";
 import { unreachedText } from "../../../shared/model/unreachable.ts";
-import { PROTOCOL_VERSIONS, refusalIfTooOld } from "../../../shared/protocol/version.ts";
+import { HELLO, refusalIfTooOld } from "../../../shared/protocol/version.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import type { Answer } from "../replicas/link.ts";
 import type { Links } from "../replicas/links.ts";
@@ -181,7 +181,7 @@ export class Standby {
     const { links, seeds, cluster, voters } = this.#host;
     for (const address of new Set([this.#lastLeader, ...seeds])) {
       if (address === undefined || address === this.#host.address) continue;
-      const hello = links.to(address).call({ op: "hello", versions: PROTOCOL_VERSIONS }, links.timeouts.electionMs);
+      const hello = links.to(address).call(HELLO, links.timeouts.electionMs);
       hello.whenDone((answer) => {
         if (answer["status"] !== "ok") return;
         if (answer["cluster"] !== cluster()) return links.redialStranger(address);
@@ -242,7 +242,7 @@ export class Standby {
             ...(certificate && { certificate }),
             ...(secretProblem && { secretProblem }),
           }
-        : { op: "hello", versions: PROTOCOL_VERSIONS };
+        : HELLO;
       const answer = yield* wait(link.call(request, leaderTimeoutMs));
       const refusal = isGreeted ? undefined : refusalIfTooOld(found.address, answer);
       if (refusal) throw refusal;

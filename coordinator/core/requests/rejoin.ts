@@ -15,7 +15,7 @@ import { type ClusterState, type Member, memberOf } from "../../../shared/model/
 import { type Coroutine, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { RequestOf } from "../../../shared/protocol/operations.ts";
-import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
+import { HELLO } from "../../../shared/protocol/version.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { ANOTHER_NODE, unreachedText } from "../../../shared/model/unreachable.ts";
 import { belongsToOtherCluster, handshake, whoAnswers } from "../election/bootstrap.ts";
@@ -125,7 +125,7 @@ function* isAlive({ id, address, incarnation }: Member, { epoch }: Leader, links
     if (silentMs >= SILENT_MS_MIN && peer.state(timers.now) === "down") break;
     askWitnesses(epoch, peer, () => (isWitnessed = true));
     const askedAt = timers.now;
-    const answer = yield* wait(link.call({ op: "hello", versions: PROTOCOL_VERSIONS }, HELLO_TIMEOUT_MS));
+    const answer = yield* wait(link.call(HELLO, HELLO_TIMEOUT_MS));
     if (answer["status"] === "ok") return answer["incarnation"] === incarnation;
     const waitedMs = timers.now - askedAt;
     yield* wait(sleep(timers, RETRY_MS));

@@ -9,6 +9,7 @@ import { type NodeDelays, slowLimits } from "../../../shared/metrics/node-stalls
 import { monotonicMs, wallClockMs } from "../../../shared/process/clock.ts";
 import { clearInterval, setInterval, sleep } from "../../../shared/process/timers.ts";
 import type { RingAnswer, SlowlogAnswer, StatusAnswer } from "../../../shared/protocol/client-messages.ts";
+import { HELLO } from "../../../shared/protocol/version.ts";
 import type { LatencySeries } from "../../core/requests/metrics.ts";
 import type { Gauges } from "../../core/requests/status.ts";
 import type { Backend } from "../backend.ts";
@@ -172,7 +173,7 @@ export class Feed {
 
   /** Where this coordinator and its standbys serve HTTP. */
   async #coordinators(standbys: readonly string[]): Promise<string[]> {
-    const { http } = await this.#backend.call<"hello">({ op: "hello", versions: [2, 2] });
+    const { http } = await this.#backend.call<"hello">(HELLO);
     const others = await Promise.all(standbys.map((address) => this.#httpOf(address)));
     return [http, ...others].filter((address) => address !== undefined);
   }

@@ -6,7 +6,7 @@
 import type { FastifyRequest } from "fastify";
 import { wallClockMs } from "../../../shared/process/clock.ts";
 import type { AppStats, HotKeysAnswer } from "../../../shared/protocol/usage-messages.ts";
-import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
+import { HELLO } from "../../../shared/protocol/version.ts";
 import type { Backend } from "../backend.ts";
 import { appOf, isReadOnly } from "../callers.ts";
 import type { Route } from "../routes.ts";
@@ -71,7 +71,7 @@ async function trafficOf(backend: Backend, viewer: Viewer): Promise<Traffic> {
     backend.call<"appstats">({ op: "appstats" }),
     backend.call<"hotkeys">({ op: "hotkeys", limit: HOT_KEYS_SHOWN }),
     viewer.app === undefined ? backend.call<"apps">({ op: "apps" }) : undefined,
-    backend.call<"hello">({ op: "hello", versions: PROTOCOL_VERSIONS, knowsApps: true }),
+    backend.call<"hello">(HELLO),
   ]);
   const facts = new Map(table?.apps.map(({ app, prefix, clients }) => [app, { prefix, clients }]));
   // An application may have been added or removed between the answers.

@@ -46,7 +46,7 @@ export async function startSite(): Promise<Site> {
     http: `127.0.0.1:${http}`,
     redis: `127.0.0.1:${redisPort}`,
   };
-  const hello = `${JSON.stringify({ ...tokenHello(tokens.shop), knowsApps: true })}\n`;
+  const hello = `${JSON.stringify(tokenHello(tokens.shop))}\n`;
   const greet = async (socket: Socket, port: Port): Promise<void> => {
     if (port === "http") await send(socket, "");
     else if (port === "redis") expect(await ask(socket, request("AUTH", tokens.shop))).toBe("+OK\r\n");

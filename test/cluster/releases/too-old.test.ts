@@ -1,22 +1,26 @@
-// Every new process refuses the servers of a release before the previous one, and says what to do.
-import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+// Every new process refuses servers and clients that are too old, and says what to do.
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
-import { variants } from "../../support/long.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { soon, until } from "../../support/polling.ts";
 import { freePort } from "../../support/ports.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { killProcess, type NodeProcess, startProgram } from "../../support/processes/node-process.ts";
-import { buildRelease, hasReleases, PREVIOUS_RELEASE, RELEASES } from "../../support/processes/release.ts";
+import {
+  buildRelease,
+  clientOf,
+  hasReleases,
+  importOf,
+  PREVIOUS_RELEASE,
+  RELEASES,
+} from "../../support/processes/release.ts";
 
 const ADVICE = "too old for this one: stop all servers, and start them with the new version";
 const REFUSAL = { code: "UNSUPPORTED_PROTOCOL", outcome: "failed", message: expect.stringContaining(ADVICE) };
-const TOO_OLD = Object.values(RELEASES).filter((commit) => commit !== PREVIOUS_RELEASE);
-/** Their votes name no incarnation, so a new coordinator is not even elected (N1). */
-const CANNOT_VOTE: readonly string[] = [RELEASES.first, RELEASES.second];
+const TOO_OLD = RELEASES.eleventh;
 
-describe.skipIf(!hasReleases()).each(variants([RELEASES.tenth], TOO_OLD, 2))("servers of %s", (commit) => {
+describe.skipIf(!hasReleases())("servers of the release before the previous one", () => {
   let cluster: ClusterProcess;
   const started: NodeProcess[] = [];
 
@@ -27,7 +31,7 @@ describe.skipIf(!hasReleases()).each(variants([RELEASES.tenth], TOO_OLD, 2))("se
   }
 
   beforeAll(async () => {
-    const build = buildRelease(commit);
+    const build = buildRelease(TOO_OLD);
     const old = (...args: string[]) => start("runtime", [...args, "--connect", cluster.address], build).ended;
     cluster = await ClusterProcess.start({ build, nodes: 0 });
     await cluster.startNode("A");
@@ -64,9 +68,8 @@ describe.skipIf(!hasReleases()).each(variants([RELEASES.tenth], TOO_OLD, 2))("se
     cluster.build = undefined; // ours
     await cluster.startCoordinator();
     await soon(() => expect(cluster.coordinator.said()).toContain(ADVICE));
-    const code = CANNOT_VOTE.includes(commit) ? "NO_LEADER" : "NO_QUORUM";
     await using session = await openSession(cluster.address, PATIENT);
-    await expect(session.call({ op: "get", key: "apple" })).rejects.toMatchObject({ code });
+    await expect(session.call({ op: "get", key: "apple" })).rejects.toMatchObject({ code: "NO_QUORUM" });
     await soon(async () => expect(await session.call({ op: "status" }).then(JSON.stringify, String)).toContain(ADVICE));
 
     await cluster.killCoordinator("first", "SIGTERM");
@@ -75,4 +78,18 @@ describe.skipIf(!hasReleases()).each(variants([RELEASES.tenth], TOO_OLD, 2))("se
     await soon(async () => expect(await cluster.call({ op: "get", key: "apple" })).toMatchObject({ value: "red" }));
     await expect(cluster.addNode("C")).rejects.toMatchObject(REFUSAL);
   });
+});
+
+test.skipIf(!hasReleases())("a released client that is refused as too old shows the advice at once", async () => {
+  const cluster = await ClusterProcess.start({ nodes: 1 });
+  onTestFinished(() => cluster.close());
+  const build = buildRelease(PREVIOUS_RELEASE);
+  const released = await clientOf(build);
+  // No client that sends a revision is too old yet, so this one claims the first protocol.
+  const { PROTOCOL_VERSIONS } = await importOf<{ PROTOCOL_VERSIONS: number[] }>(build, "shared/protocol/version.js");
+  PROTOCOL_VERSIONS.fill(1);
+  onTestFinished(() => void PROTOCOL_VERSIONS.fill(2));
+  const refusal = { code: "BAD_REQUEST", message: expect.stringContaining("upgrade the client") };
+  for (const address of [cluster.address, cluster.addressOf("A")])
+    await expect(released.connect(address, { ...PATIENT, connectTimeoutMs: Infinity })).rejects.toMatchObject(refusal);
 });

@@ -45,7 +45,7 @@ export class FakeServer {
     this.#server = server;
     this.port = (server.address() as AddressInfo).port;
     this.script = script;
-    this.hello = { protocol: 1, role: "leader", cluster: CLUSTER, epoch: 3, valueBytesMax: 1024 * 1024 };
+    this.hello = { role: "leader", cluster: CLUSTER, epoch: 3, valueBytesMax: 1024 * 1024 };
     server.on("connection", (socket) => this.#accept(socket));
   }
 

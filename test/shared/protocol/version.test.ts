@@ -1,34 +1,42 @@
-// Which versions of the protocol each port speaks, and what it announces.
-import { expect, test } from "vitest";
-import { REVISION } from "../../../shared/protocol/version.ts";
+// Which clients a coordinator and a node accept. cluster/releases/ runs the real ones.
+import { describe, expect, test } from "vitest";
+import { HELLO, REVISION } from "../../../shared/protocol/version.ts";
 import { World } from "../../simulation/world/world.ts";
 import { NodeBench } from "../../support/node-bench.ts";
 import { simulateSlots } from "../../simulation/mutants/switches.ts";
 
 simulateSlots(64);
 
-/** The hello of a client of the first release. */
-const FIRST = { op: "hello", versions: [1, 1], compact: true };
-/** Without them, clients of earlier releases would not use these features. */
-const FLAGS = "compact encodedText anyText atomic relays reserves incrementRows atomicBounds sharesWatches";
+type Hello = Readonly<Record<string, unknown>>;
 
-test("a client of version 1 gets no compact lines, because they have fields that it does not know", () => {
+function askCoordinator(hello: Hello): unknown {
   const world = new World(7);
-  world.addNode("127.0.0.1:5001");
   world.startCoordinator();
-  world.ask({ op: "addnode", node: "A", address: "127.0.0.1:5001" });
-  expect(world.ask({ op: "hello", versions: [2, 2], compact: true })).toMatchObject({
-    protocol: 2,
-    revision: REVISION,
-    ...Object.fromEntries(FLAGS.split(" ").map((flag) => [flag, true])),
-  });
-  const hello = world.ask(FIRST);
-  expect(hello).toMatchObject({ protocol: 1, role: "leader" });
-  expect(hello).not.toHaveProperty("compact");
-});
+  return world.ask({ op: "hello", ...hello });
+}
 
-test("a node speaks version 1 with clients, but not with coordinators, which would lose the expiry of values", () => {
-  const node = NodeBench.member();
-  expect(node.settle(FIRST)).toMatchObject({ status: "ok", protocol: 1, revision: REVISION, role: "node" });
-  expect(node.settle({ op: "hello", versions: [1, 1] })).toMatchObject({ code: "UNSUPPORTED_PROTOCOL" });
+function askNode(hello: Hello): unknown {
+  return NodeBench.member().settle({ op: "hello", ...hello });
+}
+
+describe.each([
+  ["a coordinator", askCoordinator],
+  ["a node", askNode],
+])("%s", (_, ask) => {
+  test.each<[string, Hello]>([
+    ["this release", HELLO],
+    ["the previous release", { revision: REVISION - 1 }],
+    ["the next release", { revision: REVISION + 1 }],
+    ["0.11.0, which sends no revision", { versions: [2, 2] }],
+  ])("tells its revision to a client of %s", (_release, hello) => {
+    expect(ask(hello)).toMatchObject({ status: "ok", revision: REVISION });
+  });
+
+  test.each<[string, Hello]>([
+    ["is older than the previous release", { ...HELLO, revision: REVISION - 2 }],
+    ["does not know that values expire", { versions: [1, 1], compact: true }],
+  ])("refuses a client that %s, and says to upgrade the client", (_what, hello) => {
+    const message: unknown = expect.stringContaining("upgrade the client");
+    expect(ask(hello)).toMatchObject({ code: "BAD_REQUEST", message, final: true });
+  });
 });

@@ -4,7 +4,7 @@
 //   - Two seconds after a revocation, no coordinator writes with it, not even on an old connection.
 //     A storage node may still serve it, unless it has started since.
 //   - Without faults, all processes soon agree on every token.
-import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
+import { HELLO } from "../../../shared/protocol/version.ts";
 import { Process } from "../world/process.ts";
 import { chance, pick, type Random } from "../world/random.ts";
 import { type Message, RpcConnection, type World } from "../world/world.ts";
@@ -30,7 +30,7 @@ interface Token {
 }
 
 export function appHello(token: unknown): Message {
-  return { op: "hello", versions: PROTOCOL_VERSIONS, compact: false, token, knowsApps: true };
+  return { ...HELLO, compact: false, token };
 }
 
 export class Tokens implements Application {

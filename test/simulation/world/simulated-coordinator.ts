@@ -7,7 +7,7 @@ import { CHANNELS, type Channel } from "../../../coordinator/core/replicas/link.
 import { Future } from "../../../coordinator/core/coroutine.ts";
 import { PROBE_MS_MAX, type ProbeResult } from "../../../coordinator/core/requests/reach.ts";
 import { NO_ANSWER, type Unreachable } from "../../../shared/model/unreachable.ts";
-import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
+import { HELLO } from "../../../shared/protocol/version.ts";
 import type { Maintenance } from "../../../coordinator/core/leader.ts";
 import type { OwnerId } from "../../../shared/model/record.ts";
 import { VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
@@ -290,7 +290,7 @@ export class SimulatedCoordinator {
       this.#handle({ type: "probed", address, result: found });
     });
     this.#host.network.connect(this.process, address, {
-      up: (connection) => (opened = connection).send(this.process, { id: 1, op: "hello", versions: PROTOCOL_VERSIONS }),
+      up: (connection) => (opened = connection).send(this.process, { id: 1, ...HELLO }),
       line: (_connection, hello) => result.resolve({ hello }),
       down: () => result.resolve({ why: this.#whyFailed(address) }),
     });

@@ -41,7 +41,7 @@ async function failure(promise: Promise<unknown>): Promise<KvError> {
 
 test("a session begins with hello, whose answer describes the server", async () => {
   const { session, server } = await serverAndSession();
-  expect(server.lines[0]).toMatchObject({ op: "hello", versions: [2, 2] });
+  expect(server.lines[0]).toMatchObject({ op: "hello", revision: 9, versions: [2, 2] });
   expect(session.hello).toMatchObject({ role: "leader", epoch: 3, valueBytesMax: 1024 * 1024 });
   expect([session.isNode, session.epoch]).toEqual([false, 3]);
 });
@@ -49,7 +49,7 @@ test("a session begins with hello, whose answer describes the server", async () 
 test("a storage node appears as a standby that names the leader", async () => {
   const server = await FakeServer.start();
   closing.push(() => server.stop());
-  server.hello = { protocol: 1, role: "node", cluster: null, incarnation: "i-1", fence: 9, leader: "127.0.0.1:7401" };
+  server.hello = { role: "node", cluster: null, incarnation: "i-1", fence: 9, leader: "127.0.0.1:7401" };
   const session = await openSession(server.address);
   closing.push(() => session.close());
   expect([session.isNode, session.incarnation, session.epoch]).toEqual([true, "i-1", 0]);
@@ -159,7 +159,6 @@ test("C8: if the connection closes, calls that were sent are unknown, and later 
 test("the error of a lost call says whether it may have changed something", async () => {
   const server = await FakeServer.start(() => {});
   closing.push(() => server.stop());
-  server.hello["atomic"] = true;
   const session = await openSession(server.address);
   const calls = [
     session.call({ op: "get", key: "a" }),

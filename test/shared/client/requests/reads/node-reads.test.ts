@@ -13,7 +13,7 @@ afterEach(async () => {
 
 async function node(name: string, script: Script): Promise<FakeServer> {
   const server = await FakeServer.start(script);
-  server.hello = { protocol: 1, role: "node", cluster: CLUSTER, node: name, incarnation: `i-${name}`, fence: 3 };
+  server.hello = { role: "node", cluster: CLUSTER, node: name, incarnation: `i-${name}`, fence: 3 };
   closing.push(() => server.stop());
   return server;
 }
@@ -31,7 +31,6 @@ async function leaderOf(nodes: FakeServer[]): Promise<{ leader: FakeServer; kv: 
     if (message.op === "holders") answer({ at: "3.1", seed: 7, members, placements, table });
     else answer({ value: "from the leader", version: "3.9" });
   });
-  leader.hello = { ...leader.hello, protocol: 2, compact: true };
   closing.push(() => leader.stop());
   const kv = await connect(leader.address);
   closing.push(() => kv.close());
