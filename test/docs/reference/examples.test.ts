@@ -7,8 +7,7 @@ import { examplesOf, ROOT, Terminal } from "../terminal.ts";
 import { PAGES } from "./outline.ts";
 
 const FILES = Object.keys(PAGES).map((page) => `docs/reference/${page}.md`);
-/** `tx.commit` is deprecated. */
-const EVERYDAY = /^(?:(?:kv|tx(?!\.commit)|collection|stream|lock)\.\w+|open|connect|key|attempt|anyOf)\n/;
+const EVERYDAY = /^(?:(?:kv|tx|collection|stream|lock)\.\w+|open|connect|key|attempt|anyOf)\n/;
 /** A signature, a paragraph and an example. */
 const COMPLETE = /^.+\n\n```typescript\n[^`]+```\n\n[A-Z](?:.+\n)+\n```ts\n/;
 /** What the examples take for granted, beside the collection `users`. */

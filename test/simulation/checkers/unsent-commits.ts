@@ -12,11 +12,6 @@ export async function checkedTransaction<Result>(
   let hasReachedCommit = false;
   const observed = async (tx: Transaction): Promise<Result> => {
     hasReachedCommit = false;
-    const commit = tx.commit.bind(tx);
-    tx.commit = () => {
-      hasReachedCommit = true;
-      return commit();
-    };
     const result = await work(tx);
     hasReachedCommit = true;
     return result;

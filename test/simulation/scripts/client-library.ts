@@ -201,21 +201,6 @@ export const CLIENT_LIBRARY_SCRIPTS: Scripts = {
     withoutRule: ["TIMEOUT unknown", "TIMEOUT unknown", "TIMEOUT unknown"],
   },
 
-  "C8-committed": {
-    run: (cluster) =>
-      withClient(cluster, async (kv) => {
-        const work = async (tx: Transaction): Promise<unknown> => {
-          tx.put(KEY, "new");
-          await tx.commit();
-          const deliverAgain = cluster.drop(({ to }) => to === CLIENT);
-          return await tx.get(KEY).finally(deliverAgain);
-        };
-        return [await kv.transaction(work, { timeoutMs: 500 }).catch(outcomeOf), (await kv.get(KEY))?.text()];
-      }),
-    withRule: ["unknown", "new"],
-    withoutRule: ["failed", "new"],
-  },
-
   // A watch has begun at "now". Its leader dies before a change or a cursor has arrived.
   "W2-start": {
     run(cluster) {

@@ -1,7 +1,8 @@
 // Clients scan ranges in transactions, and insert and delete keys there (R1 to R8). Others write
 // those keys without a check, and read what the transactions wrote. Each run of a function is one
 // operation with keys of its own, so a conflict that was reported for a commit is found, too.
-import type { Committed, Entry, KvClient, Transaction } from "../../../shared/client/client.ts";
+import type { Atomic, Committed, Entry, KvClient } from "../../../shared/client/client.ts";
+import { Transaction } from "../../../shared/client/transactions/transaction.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { nextKey } from "../../../shared/model/record.ts";
 import type { Listed } from "../checkers/phantoms.ts";
@@ -52,7 +53,7 @@ export class Bookings implements Application {
 
   async #transact(kv: KvClient, random: Random): Promise<void> {
     let run: Run | undefined;
-    const work = async (tx: Transaction): Promise<Committed | undefined> => {
+    const work = async (tx: Transaction): Promise<Partial<Committed> | undefined> => {
       if (run) this.#end(run, "failed");
       run = this.#begin("transaction");
       for (let scans = between(random, 1, 2); scans > 0; scans--) await this.#scan(tx, run, random);
@@ -63,8 +64,7 @@ export class Bookings implements Application {
         if (value === null) tx.delete(key);
         else tx.put(key, value);
       if (chance(random, 0.2)) tx.add(kv.stream("log"), run.name);
-      // Only this call returns the version, which the checker needs.
-      return await tx.commit();
+      return futureCommitOf(tx);
     };
     await this.#record(() => run as Run, checkedTransaction(kv, work));
   }
@@ -144,6 +144,15 @@ export class Bookings implements Application {
     if (outcome !== "unknown") run.completed = this.#world.timers.now;
     this.#world.trace(`${run.name} ${outcome}: ${JSON.stringify([run.listed, run.reads, [...run.writes]])}`);
   }
+}
+
+/** An object that gets the version of the commit, which the checker needs and no call returns. */
+function futureCommitOf(tx: Transaction): Partial<Committed> {
+  const committed = {};
+  const atomic = Transaction.atomicOf(tx) as Atomic;
+  const commit = atomic.commit.bind(atomic);
+  atomic.commit = async (options) => Object.assign(committed, await commit(options));
+  return committed;
 }
 
 function drawChanges(run: Run, random: Random): void {

@@ -6,13 +6,10 @@ import { ATOMIC_BATCH_KEYS, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
 import { checkedTransaction } from "../checkers/unsent-commits.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
 import type { World } from "../world/world.ts";
-import { sleep } from "./application.ts";
 
 const FUND = "fund";
 const WALLETS = Array.from({ length: ATOMIC_KEYS_MAX - 1 }, (_, index) => `wallet ${index}`);
 const FEW_MAX = 3;
-/** Between `tx.commit()` and a further read, so that a fault can begin there. */
-const PAUSE_MS_MAX = 1_000;
 
 export class Payroll {
   readonly #world: World;
@@ -30,14 +27,9 @@ export class Payroll {
   async pay(kv: KvClient, random: Random): Promise<void> {
     const wallets = WALLETS.slice(0, this.#drawCount(random));
     this.#walletsUsed = Math.max(this.#walletsUsed, wallets.length);
-    const commitsItself = chance(random, 0.2);
     try {
       await checkedTransaction(kv, async (tx) => {
         for (const wallet of wallets) await payOne(tx, wallet);
-        if (!commitsItself) return;
-        await tx.commit();
-        await sleep(random() * PAUSE_MS_MAX);
-        await tx.get(FUND);
       });
       this.#confirmed += wallets.length;
       this.#world.trace(`payroll of ${wallets.length}: ok`);

@@ -116,7 +116,7 @@ function confirmed(store: Store, mode: Mode, limits: CommitOptions, examine: Exa
     const findings = (await examine(view)).filter(isSuspect);
     suspects = findings;
     if (mode === "repair") for (const { mend } of findings) if (mend) view.set(...mend);
-    if (findings.length > 0) await (mode === "repair" ? tx.commit() : Transaction.readAgain(tx));
+    if (findings.length > 0) await (mode === "repair" ? Transaction.commit(tx) : Transaction.readAgain(tx));
     return findings;
   });
 }

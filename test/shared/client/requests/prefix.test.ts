@@ -112,7 +112,6 @@ const TRANSACTION: Uses<Transaction> = {
   delete: [(it) => it.delete("k"), undefined],
   increment: [(it) => it.increment("k"), undefined],
   add: [(it) => it.add(app.stream("k"), 1), undefined],
-  commit: [() => undefined, undefined], // only for `kv.transaction`
 };
 
 /** Runs them with the key `app:k` there, and others that they must not touch. */

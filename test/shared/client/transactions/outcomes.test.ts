@@ -1,5 +1,5 @@
-// The outcome of a call whose transaction gets no answer to a read. The simulator's scripts C8-unsent
-// and C8-committed have real timeouts.
+// The outcome of a call whose transaction gets no answer to a read. The simulator's script C8-unsent
+// has real timeouts.
 import { expect, test } from "vitest";
 import { type KvClient, KvError, type Transaction } from "../../../../shared/client/client.ts";
 import { afterGets, aroundCommits, declared, fill, kv, prepared, useStore } from "../collections/users.ts";
@@ -17,7 +17,7 @@ test.for(
   Object.entries<(tx: Transaction) => unknown>({
     "passed on": (tx) => tx.get("lost"),
     caught: (tx) => tx.get("lost").catch(() => tx.put("result", "1")),
-    "still running at tx.commit()": (tx) => Promise.all([tx.get("lost"), tx.commit()]),
+    "still running when the function returns": (tx) => void tx.get("lost").catch(() => {}),
   }),
 )("a transaction has failed if its read is %s", async ([, work]) => {
   await expect(withoutAnswers(() => true).transaction(work)).rejects.toMatchObject(FAILED);

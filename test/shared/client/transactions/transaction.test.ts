@@ -174,18 +174,6 @@ test("a function that outlasts timeoutMs does not hold its caller, and never com
   expect(store.changes).toBe(0);
 });
 
-test("a function that has committed may outlast timeoutMs, and still read", async () => {
-  const work = async (tx: Transaction): Promise<unknown> => {
-    await tx.get("stock");
-    await tx.commit();
-    await new Promise((resolve) => setTimeout(resolve, 30_000));
-    return (await tx.get("other"))?.version;
-  };
-  const results = Promise.allSettled([runTransaction(new SlowStore(), work, { timeoutMs: 1_000 })]);
-  await vi.runAllTimersAsync();
-  expect(await results).toEqual([{ status: "fulfilled", value: "1.1" }]);
-});
-
 test("a run that has waited for a failover does not make the next pause longer than a second", () => {
   expect([CONCURRENT(1, 10), CONCURRENT(1, 3_000)]).toEqual([40, 1_000]);
 });

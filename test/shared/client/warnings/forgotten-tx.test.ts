@@ -125,8 +125,6 @@ test("writes with tx, reads, other clients and the library's own writes do not w
     const queue = new Queue("mail", { connection: {} }, bullmqBackend(kv) as never);
     await queue.add("welcome", {});
     await queue.close();
-    await tx.commit();
-    await kv.put("after the commit", "1");
   });
   expect(warnings).toEqual([]);
 });

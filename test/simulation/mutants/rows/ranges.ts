@@ -5,7 +5,6 @@ export const RANGES: Table = {
   "shared/client/transactions/transaction.ts": [
     ["R1", "this.#ranges.checksBeside(this.#reads.byKey.size)", "[]"],
     ["C8-unsent", 'withOutcome(error, "failed")', "error"],
-    ["C8-committed", "afterCommit(await running)", "await running"],
   ],
   "coordinator/core/transactions/transaction.ts": [
     ["R2-retry", "stale && <<!isRetry(this.operation)>>", "true"],
