@@ -52,7 +52,11 @@ export async function startClusterFor(connectClient: typeof connect, given: Clus
   checkRange("nodes", nodes, 1, NODES_MAX);
   checkRange("coordinators", coordinators, 1, COORDINATORS_MAX);
   checkRange("electionTimeoutMs", electionTimeoutMs, ELECTION_TIMEOUT_MS_MIN, ELECTION_TIMEOUT_MS_MAX);
-  const cluster = new TestCluster(options.valueBytesMax ?? VALUE_BYTES_MAX_DEFAULT, connectClient, electionTimeoutMs);
+  const cluster = TestCluster.create(
+    options.valueBytesMax ?? VALUE_BYTES_MAX_DEFAULT,
+    connectClient,
+    electionTimeoutMs,
+  );
   try {
     await cluster.startCoordinator();
     for (let index = 0; index < nodes; index++) await cluster.addNode(String.fromCharCode(65 + index));
@@ -77,8 +81,12 @@ export class TestCluster implements AsyncDisposable {
   readonly #connect: typeof connect;
   #closing: Promise<void> | undefined;
 
-  /** @deprecated Internal: use `startCluster`. */
-  constructor(valueBytesMax: number, connectClient = connect, electionTimeoutMs = ELECTION_TIMEOUT_MS_MIN) {
+  /** @internal */
+  static create(valueBytesMax: number, connectClient: typeof connect, electionTimeoutMs: number): TestCluster {
+    return new TestCluster(valueBytesMax, connectClient, electionTimeoutMs);
+  }
+
+  private constructor(valueBytesMax: number, connectClient: typeof connect, electionTimeoutMs: number) {
     this.#electionTimeoutMs = electionTimeoutMs;
     this.#connect = connectClient;
     this.#valueBytesMax = valueBytesMax;

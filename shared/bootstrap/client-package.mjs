@@ -12,7 +12,7 @@ import path from "node:path";
 const FORMS = { esm: { module: "esnext", type: "module" }, cjs: { module: "commonjs", type: "commonjs" } };
 /** The build has checked the types already. */
 const OPTIONS = (
-  "--ignoreConfig --noCheck --declaration --rewriteRelativeImportExtensions --rootDir shared " +
+  "--ignoreConfig --noCheck --declaration --stripInternal --rewriteRelativeImportExtensions --rootDir shared " +
   "--target es2023 --lib es2023 --types node --moduleResolution bundler"
 ).split(" ");
 const README = `# holdfast-client

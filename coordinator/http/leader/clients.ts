@@ -80,7 +80,7 @@ export class LibraryClients {
     const result = await client.finder.wait({ deadlineAtMs: monotonicMs() + waitMs, signal: ending.signal });
     // An explicit timeout, because callers rely on REST's deadlines to settle a late write.
     const options = { timeoutMs: DEADLINE_MS_DEFAULT };
-    if (result === "done") return { ...lease, kv: (client.kv ??= new KvClient(client.finder, options)) };
+    if (result === "done") return { ...lease, kv: (client.kv ??= KvClient.create(client.finder, options)) };
     ending.abort();
     throw client.finder.noLeader(`searched for ${waitMs} ms`);
   }

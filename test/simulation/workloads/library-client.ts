@@ -11,20 +11,20 @@ import type { World } from "../world/world.ts";
 
 /** Starts the process. */
 export function libraryClient(world: World, process: Process, timeoutMs?: number): KvClient {
-  return new KvClient(finderOf(world, process), { timeoutMs });
+  return KvClient.create(finderOf(world, process), { timeoutMs });
 }
 
 /** Resolves when it knows the prefix of its token. */
 export async function applicationClient(world: World, process: Process, token: string): Promise<KvClient> {
   const finder = finderOf(world, process, {}, token);
   await finder.wait({ deadlineAtMs: Infinity });
-  return new KvClient(finder, {});
+  return KvClient.create(finder, {});
 }
 
 /** In an embedded store, it acts as a guest: it shares the store, and cannot call the node. */
 export function guestClient(world: World, process: Process, timeoutMs?: number): KvClient {
   const store = { reach: async () => undefined, release: async () => {} };
-  return new KvClient(finderOf(world, process, world.isEmbedded ? { store } : {}), { timeoutMs });
+  return KvClient.create(finderOf(world, process, world.isEmbedded ? { store } : {}), { timeoutMs });
 }
 
 function finderOf(
