@@ -4,7 +4,6 @@ import { KvError } from "../../errors.ts";
 import { conditionOf } from "../../protocol/atomic.ts";
 import { isDecimal } from "../../protocol/fields.ts";
 import type { Level, UpdateName } from "../../protocol/operations.ts";
-import type { OrAbsent } from "../values/absent-version.ts";
 import { wireBounds } from "../values/bounds.ts";
 import {
   checkKey,
@@ -22,8 +21,7 @@ import type { IncrementFields, UpdateMessage } from "../connection/wire.ts";
 const SAFE_MIN = String(Number.MIN_SAFE_INTEGER);
 
 /** The options of all single-key writes. `checkOptions` enforces which method accepts which. */
-type UpdateOptions = Omit<OrAbsent<PutOptions & DeleteOptions & IncrementOptions>, "ttlMs"> &
-  Pick<ExpireOptions, "ttlMs">;
+type UpdateOptions = Omit<PutOptions & DeleteOptions & IncrementOptions, "ttlMs"> & Pick<ExpireOptions, "ttlMs">;
 
 export interface AskedUpdate {
   readonly value?: string | Uint8Array;

@@ -115,11 +115,7 @@ export class Atomic {
   }
 
   /** Stores a value, with the expiry and the condition that `kv.put` takes. */
-  put(
-    key: string,
-    value: string | Uint8Array,
-    options: Omit<ChangeOptions, "ifVersion"> & { readonly ifVersion?: string | null | undefined } = NO_OPTIONS,
-  ): this {
+  put(key: string, value: string | Uint8Array, options: ChangeOptions = NO_OPTIONS): this {
     this.#checkIsOpen();
     checkKey(key);
     checkOptions("put in a transaction", options);
@@ -137,25 +133,15 @@ export class Atomic {
   }
 
   /** Stores a value as JSON, as `kv.putJson` does. */
-  putJson<Value>(
-    key: string,
-    value: Value,
-    options?: Omit<ChangeOptions, "ifVersion"> & { readonly ifVersion?: string | null | undefined },
-  ): this {
+  putJson<Value>(key: string, value: Value, options?: ChangeOptions): this {
     return this.put(key, toJson(key, value), options);
   }
 
   /** Deletes the key if it exists, or on a condition, as `kv.delete` does. */
-  delete(
-    key: string,
-    options: (Omit<Conditions, "ifVersion"> & { readonly ifVersion?: string | null | undefined }) | undefined,
-  ): this;
+  delete(key: string, options: Conditions | undefined): this;
   // A signature of its own, so that it can be the callback of `forEach`.
   delete(key: string): this;
-  delete(
-    key: string,
-    options?: Omit<Conditions, "ifVersion"> & { readonly ifVersion?: string | null | undefined },
-  ): this {
+  delete(key: string, options?: Conditions): this {
     this.#checkIsOpen();
     checkKey(key);
     const conditions = knownOptions("delete in a transaction", options, DELETE_CONDITIONS);

@@ -2,12 +2,6 @@
 // `entry?.version` gives, sets no condition.
 import { warnWithCode } from "../warnings/warnings.ts";
 
-/**
- * The options as the methods take them. The exported types have no null, because released programs
- * read `ifVersion` as a string. Public signatures spell this type out, since it is not exported.
- */
-export type OrAbsent<Options> = Omit<Options, "ifVersion"> & { readonly ifVersion?: string | null | undefined };
-
 /** It cannot be refused, because programs pass an optional `If-Match` header in this way. */
 export function warnOfUndefinedVersion(): void {
   const advice = "Write ifVersion: entry?.version ?? null to require an absent key, or leave the property out";

@@ -5,7 +5,6 @@ import { Atomic } from "../../../shared/client/transactions/atomic.ts";
 import { type AtomicRequest, CONDITIONS, type KeyChange } from "../../../shared/protocol/atomic.ts";
 import type { Counter } from "../../../shared/client/client.ts";
 import type { Store } from "../../../coordinator/redis/store.ts";
-import type { OrAbsent } from "../../../shared/client/values/absent-version.ts";
 import { Entry } from "../../../shared/client/values/entry.ts";
 import {
   checkKey,
@@ -66,12 +65,12 @@ export class StagedStore {
     return new Entry({ key, value, version: format(version), ...lifetime, ...(ttlMs !== undefined && { ttlMs }) });
   }
 
-  async put(key: string, value: string | Uint8Array, options: OrAbsent<PutOptions> = {}): Promise<Written> {
+  async put(key: string, value: string | Uint8Array, options: PutOptions = {}): Promise<Written> {
     checkOptions("put", options);
     return toWritten(await this.#update({ op: "put", key, value: wire(value), ...fieldsOf(options) }));
   }
 
-  async delete(key: string, options: OrAbsent<DeleteOptions> = {}): Promise<Found> {
+  async delete(key: string, options: DeleteOptions = {}): Promise<Found> {
     checkOptions("delete", options);
     return await this.#updatePresent({ op: "delete", key, ...fieldsOf(options) });
   }
@@ -206,7 +205,7 @@ function nothingChanged(error: unknown): unknown {
 }
 
 type UpdateRequest = WithoutId<RequestOf<UpdateName>>;
-type UpdateOptions = Omit<OrAbsent<PutOptions & IncrementOptions>, "ttlMs"> & Pick<ExpireOptions, "ttlMs">;
+type UpdateOptions = Omit<PutOptions & IncrementOptions, "ttlMs"> & Pick<ExpireOptions, "ttlMs">;
 
 function wire(value: unknown): WireValue {
   return wireValue(value, VALUE_BYTES_MAX_CEILING);

@@ -1,6 +1,5 @@
 // Describes `getMany`, `putMany` and `deleteMany` to bulk.ts: each item's key, size and operation.
 import { badRequest } from "../../../errors.ts";
-import type { OrAbsent } from "../../values/absent-version.ts";
 import type { Entry } from "../../values/entry.ts";
 import type { DeleteOptions, OperationOptions, PutOptions } from "../../values/options.ts";
 import { type Found, rejected, type Written } from "../results.ts";
@@ -11,8 +10,8 @@ type Pair = readonly [key: string, value: string | Uint8Array];
 
 interface Client {
   get(key: string, options: OperationOptions): Promise<Entry | null>;
-  put(key: string, value: Pair[1], options: OrAbsent<PutOptions>): Promise<Written>;
-  delete(key: string, options: OrAbsent<DeleteOptions>): Promise<Found>;
+  put(key: string, value: Pair[1], options: PutOptions): Promise<Written>;
+  delete(key: string, options: DeleteOptions): Promise<Found>;
 }
 
 export function manyGets(
@@ -35,7 +34,7 @@ export function manyPuts(
   client: Client,
   prefix: string,
   pairs: Iterable<Pair>,
-  options: OrAbsent<PutOptions>,
+  options: PutOptions,
 ): Many<Pair, Written> {
   return {
     items: pairs,
@@ -54,7 +53,7 @@ export function manyDeletes(
   client: Client,
   prefix: string,
   keys: readonly string[],
-  options: OrAbsent<DeleteOptions>,
+  options: DeleteOptions,
 ): Many<string, Found> {
   return {
     items: keys,

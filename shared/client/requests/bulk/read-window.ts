@@ -5,7 +5,6 @@
 // gets one timeout for each batch that the keys in flight would have needed as large values.
 import { types } from "node:util";
 import { CONDITIONS, givenOf } from "../../../protocol/atomic.ts";
-import type { OrAbsent } from "../../values/absent-version.ts";
 import { Entry } from "../../values/entry.ts";
 import type { DeleteOptions, PutOptions } from "../../values/options.ts";
 
@@ -20,7 +19,7 @@ const READS_MAX = 2_048;
 const SMOOTHING = 1 / 64;
 
 /** What a put or delete with these options reads, if the value is large. */
-export function unitsReadBy(op: "put" | "delete", options: OrAbsent<PutOptions & DeleteOptions> | null): number {
+export function unitsReadBy(op: "put" | "delete", options: (PutOptions & DeleteOptions) | null): number {
   const given = (names: readonly string[]): boolean => givenOf(options ?? {}, names).length > 0;
   if (given(["ifValue", "previous"])) return FETCH_UNITS;
   return given([...CONDITIONS, "keepTtl"]) || (op === "delete" && options?.found !== false) ? READ_UNITS : 0;
