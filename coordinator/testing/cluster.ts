@@ -15,7 +15,7 @@ export { type ClusterOptions, TestCluster } from "./test-cluster.ts";
 
 /**
  * Starts a cluster, and waits until it is ready. Close it at the end: it keeps the process alive.
- * @throws KvError BAD_REQUEST if an option is out of range
+ * @throws KvError BAD_REQUEST if an option is unknown or out of range
  */
 export function startCluster(options: ClusterOptions = {}): Promise<TestCluster> {
   return startClusterFor(connect, options);

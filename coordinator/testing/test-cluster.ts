@@ -5,11 +5,11 @@
 import { mkdtempSync } from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { connect, type KvClient } from "../../shared/client/client.ts";
-import type { ConnectOptions } from "../../shared/client/values/options.ts";
+import type { connect, KvClient } from "../../shared/client/client.ts";
+import { type ConnectOptions, type Names, unknownOption } from "../../shared/client/values/options.ts";
 import { openSession } from "../../shared/client/connection/session.ts";
-import { knownOptions } from "../../shared/client/warnings/warnings.ts";
 import { KvError } from "../../shared/errors.ts";
+import { isObject } from "../../shared/json.ts";
 import { ELECTION_TIMEOUT_MS_MAX, ELECTION_TIMEOUT_MS_MIN, VALUE_BYTES_MAX_DEFAULT } from "../../shared/limits.ts";
 import { formatAddress } from "../../shared/model/address.ts";
 import type { TopologyChange } from "../../shared/protocol/client-messages.ts";
@@ -35,7 +35,13 @@ export interface ClusterOptions {
   readonly electionTimeoutMs?: number;
 }
 
-const OPTIONS = ["nodes", "coordinators", "replicas", "valueBytesMax", "electionTimeoutMs"] as const;
+const OPTIONS: Names<ClusterOptions> = {
+  nodes: true,
+  coordinators: true,
+  replicas: true,
+  valueBytesMax: true,
+  electionTimeoutMs: true,
+};
 const NODES_MAX = 26;
 const COORDINATORS_MAX = 5;
 const ADD_TIMEOUT_MS = 20_000;
@@ -46,8 +52,14 @@ const ADD_TIMEOUT_MS = 20_000;
 const IGNORED_TOKEN = "no-token-is-required";
 
 /** `startCluster`. @param connectClient That of the caller's copy of the client library */
-export async function startClusterFor(connectClient: typeof connect, given: ClusterOptions = {}): Promise<TestCluster> {
-  const options = knownOptions("startCluster", given, OPTIONS);
+export async function startClusterFor(
+  connectClient: typeof connect,
+  options: ClusterOptions = {},
+): Promise<TestCluster> {
+  const problem = isObject(options)
+    ? unknownOption("startCluster", options, OPTIONS)
+    : "the options of startCluster must be an object, such as { nodes: 3 }";
+  if (problem !== undefined) throw new KvError("BAD_REQUEST", problem);
   const { nodes = 1, coordinators = 1, electionTimeoutMs = ELECTION_TIMEOUT_MS_MIN } = options;
   checkRange("nodes", nodes, 1, NODES_MAX);
   checkRange("coordinators", coordinators, 1, COORDINATORS_MAX);

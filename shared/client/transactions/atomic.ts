@@ -7,13 +7,11 @@ import {
   type AtomicCheck,
   type AtomicRequest,
   conditionOf,
-  DELETE_CONDITIONS,
   type KeyChange,
   type WithConditions,
 } from "../../protocol/atomic.ts";
 import type { WireValue } from "../../model/record.ts";
 import { wireBounds } from "../values/bounds.ts";
-import { knownOptions } from "../warnings/warnings.ts";
 import { toJson } from "../values/json.ts";
 import {
   type ChangeOptions,
@@ -138,16 +136,12 @@ export class Atomic {
   }
 
   /** Deletes the key if it exists, or on a condition, as `kv.delete` does. */
-  delete(key: string, options: Conditions | undefined): this;
-  // A signature of its own, so that it can be the callback of `forEach`.
-  delete(key: string): this;
-  delete(key: string, options?: Conditions): this {
+  delete(key: string, options: Conditions = NO_OPTIONS): this {
     this.#checkIsOpen();
     checkKey(key);
-    const conditions = knownOptions("delete in a transaction", options, DELETE_CONDITIONS);
-    checkOptions("delete", conditions);
-    if (conditions.ifVersion === null) this.#changes.push({ ...DELETE_IF_ABSENT, key });
-    else this.#changes.push({ op: "delete", key, ...this.#wireCondition("delete", conditions) });
+    checkOptions("delete in a transaction", options);
+    if (options.ifVersion === null) this.#changes.push({ ...DELETE_IF_ABSENT, key });
+    else this.#changes.push({ op: "delete", key, ...this.#wireCondition("delete", options) });
     return this;
   }
 
@@ -162,12 +156,12 @@ export class Atomic {
    * Adds to a counter, as `kv.increment` does. If the counter would pass `min` or `max`, the whole
    * commit fails with OUT_OF_BOUNDS.
    */
-  increment(key: string, by: number | bigint = 1, options?: CounterOptions): this {
+  increment(key: string, by: number | bigint = 1, options: CounterOptions = NO_OPTIONS): this {
     this.#checkIsOpen();
     checkKey(key);
     checkIncrement(by);
-    const { ttlMs, ...bounds } = knownOptions("increment in a transaction", options, ["ttlMs", "min", "max"]);
-    checkOptions("increment", { ttlMs });
+    checkOptions("increment in a transaction", options);
+    const { ttlMs, ...bounds } = options;
     this.#changes.push({ op: "increment", key, by: String(by), ...wireBounds(bounds), ...(ttlMs && { ttlMs }) });
     return this;
   }

@@ -1,7 +1,5 @@
-// Warnings about calls that are probably mistakes. Released programs may make them, and must keep
-// working, so they cannot be refused.
+// Warnings about calls that are probably mistakes. Each is emitted once per process.
 
-import { isObject } from "../../json.ts";
 import { quotedKey } from "../../text.ts";
 
 /** The topics and codes that this process has had. */
@@ -37,22 +35,4 @@ function emitOnce(topic: string, text: string, code: string): void {
   if (warned.has(topic)) return;
   warned.add(topic);
   process.emitWarning(`holdfast: ${text}`, { code });
-}
-
-/**
- * The options that a lenient call takes. Any other one causes a warning.
- * @param options Anything but an object counts as none, such as the index that `forEach` passes.
- */
-export function knownOptions<Options extends object>(
-  call: string,
-  options: Options | undefined,
-  known: readonly (keyof Options & string)[],
-): Partial<Options> {
-  if (typeof options === "string") warnOnce(call, `ignores text in place of its options: ${known.join(", ")}`);
-  if (!isObject(options)) return {};
-  const other = Object.keys(options).find((name) => !(known as readonly string[]).includes(name));
-  if (other !== undefined) warnOnce(call, `ignores ${other}: it has only the options ${known.join(", ")}`);
-  return Object.fromEntries(
-    known.filter((name) => name in options).map((name) => [name, options[name]]),
-  ) as Partial<Options>;
 }

@@ -1,5 +1,5 @@
 // `holdfast/testing`, which starts a cluster inside the tests of an application.
-import { expect, onTestFinished, test, vi } from "vitest";
+import { expect, test } from "vitest";
 import { startCluster } from "../../../coordinator/testing/cluster.ts";
 import { ELECTION_TIMEOUT_MS, PATIENT } from "../../support/patient.ts";
 
@@ -51,13 +51,9 @@ test("two clusters can run side by side, and wrong arguments are errors", async 
     await expect(startCluster({ electionTimeoutMs })).rejects.toThrow("a whole number from 1000 to 60000");
 });
 
-test("a misspelt option causes a warning", async () => {
-  const warn = vi.spyOn(process, "emitWarning").mockReturnValue();
-  onTestFinished(() => warn.mockRestore());
-  const options = { node: 3, electionTimeoutMs: ELECTION_TIMEOUT_MS };
-  await using cluster = await startCluster(options);
-  expect(cluster.nodeIds).toEqual(["A"]);
-  expect(warn).toHaveBeenCalledWith(
-    expect.stringContaining("startCluster ignores node: it has only the options nodes,"),
-  );
+test.for([
+  [{ node: 3 }, "startCluster has no option node, only nodes,"],
+  [3, "must be an object, such as { nodes: 3 }"],
+] as const)("the options %j are refused", async ([options, message]) => {
+  await expect(startCluster(options as never)).rejects.toThrow(message);
 });

@@ -1,13 +1,18 @@
 // `min` and `max` of increments, alone and in transactions. The client library talks to a real
 // cluster in this process, or to a fake coordinator.
 import fc from "fast-check";
-import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { startCluster, type TestCluster } from "../../../support/test-cluster.ts";
-import { attempt, type Bounds, connect, type KvClient } from "../../../../shared/client/client.ts";
+import {
+  type Atomic,
+  attempt,
+  type Bounds,
+  connect,
+  type KvClient,
+  type Transaction,
+} from "../../../../shared/client/client.ts";
 import { openSession } from "../../../../shared/client/connection/session.ts";
 import { LONG } from "../../../support/long.ts";
-import type { Conditions } from "../../../../shared/client/values/options.ts";
-import { knownOptions } from "../../../../shared/client/warnings/warnings.ts";
 import { PATIENT } from "../../../support/patient.ts";
 import { FakeServer, type Script } from "../fake-server.ts";
 
@@ -114,37 +119,17 @@ test.for<Bounds>([{ min: 0.5 }, { max: NaN }, { min: Infinity }, { min: null as 
   },
 );
 
-test("a program that passes other options in a transaction keeps working, with one warning", async () => {
-  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
-  onTestFinished(() => warn.mockRestore());
-  const options = { consistency: "all", max: 5 };
-  await kv
-    .atomic()
-    .increment("old", 1, options)
-    .increment("old", 1, options)
-    .increment("old", 1, 7 as never)
-    .commit();
-  expect(await kv.get("old")).toMatchObject({ bytes: new TextEncoder().encode("3"), expiresAt: undefined });
-  expect(warn.mock.calls).toEqual([[expect.stringContaining("ignores consistency")]]);
-});
-
-test("a version in place of the options of a delete causes a warning", () => {
-  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
-  onTestFinished(() => warn.mockRestore());
-  knownOptions<Conditions>("some call", "1.1" as never, ["ifVersion"]);
-  expect(warn.mock.calls).toEqual([[expect.stringContaining("ignores text in place of its options: ifVersion")]]);
-});
-
-test("a delete in a transaction warns that it ignores other options", async () => {
-  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
-  onTestFinished(() => warn.mockRestore());
-  const deleteFromJavaScript = (changes: { delete(key: string, options: unknown): unknown }): void => {
-    changes.delete("unconditional", 0); // as `forEach` passes an index
-    changes.delete("unconditional", { previous: true });
-  };
-  deleteFromJavaScript(kv.atomic());
-  await kv.transaction(deleteFromJavaScript);
-  expect(warn.mock.calls).toEqual([[expect.stringContaining("delete in a transaction ignores previous")]]);
+test.for<[string, (changes: Atomic | Transaction) => unknown]>([
+  ["has no option ifVerison", (changes) => changes.delete("kept", { ifVerison: "1.1" } as never)],
+  ["has no option previous", (changes) => changes.delete("kept", { previous: true } as never)],
+  ["must be an object, not string", (changes) => changes.delete("kept", "1.1" as never)],
+  ["has no option maximum", (changes) => changes.increment("kept", 1, { maximum: 1 } as never)],
+  ["must be an object, not number", (changes) => changes.increment("kept", 1, 1 as never)],
+])("a delete or an increment in a transaction refuses other options: %s", async ([message, change]) => {
+  await kv.put("kept", "1");
+  expect(() => change(kv.atomic())).toThrow(message);
+  await expect(kv.transaction(change)).rejects.toThrow(message);
+  expect((await kv.get("kept"))?.text()).toBe("1");
 });
 
 async function withLeader(script: Script): Promise<{ server: FakeServer; client: KvClient }> {
