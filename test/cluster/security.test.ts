@@ -152,9 +152,10 @@ describe("with a token and a certificate", () => {
   });
 
   test("a command reads them from files, and without a token it says how to pass one", async () => {
-    const get = startProgram("runtime", ["get", "apple", "--connect", leader, ...flags], folder);
+    const words = ["get", "apple", "--connect", leader, ...flags.slice(4)]; // with the certificate
+    const get = startProgram("runtime", [...words, "--token-file", "token"], folder);
     expect(await get.ended).toMatchObject({ code: 0, stdout: "apple -> red\n" });
-    const without = startProgram("runtime", ["get", "apple", "--connect", leader, ...flags.slice(4)], folder);
+    const without = startProgram("runtime", words, folder);
     const { code, stderr } = await without.ended;
     expect(code).not.toBe(0);
     expect(stderr).toMatch(/requires a token.*--token-file or HOLDFAST_TOKEN/);

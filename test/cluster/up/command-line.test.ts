@@ -17,7 +17,7 @@ test.each([
   ["get --help", 0, /^get <key> \[one\|quorum\|all\] \[--raw\]\n/],
   ["up foo", 2, /^runtime: up does not take foo; see \.\/runtime up --help\n$/],
   ["up --nodes x", 2, /\nSee \.\/runtime up --help\.\n$/],
-  ["put a --keep 5m", 2, /^runtime: warning: --keep is not an option of this command\nError: /],
+  ["del a --port 7402", 2, /^runtime: del does not take --port\.\nTo name a cluster, use --connect /],
   ["dwon", 2, /^runtime: unknown command: dwon; did you mean down\?\n$/],
   ["put a -- --b c", 2, /^Error: c is not a consistency level /],
 ])("`runtime %s` ends with %i and says what fits it", async (line, expected, words) => {

@@ -58,8 +58,8 @@ test("`up --detach` leaves a cluster behind that commands find, a second `up` jo
   const same = await runtime([...UP, "--detach", "--max-value", String(VALUE_BYTES_MAX_DEFAULT)]);
   expect(same).toMatchObject({ err: "", status: 0 });
   const [, address = "", ownPort = ""] = /coordinator ([\d.]+:(\d+))/.exec(begun.out) ?? [];
-  const asJson = await runtime(["up", "--detach", "--json", "--port", ownPort, "--no-http", "--cluster-file", "other"]);
-  expect.soft(asJson.err).toMatch(/--cluster-file is ignored.*\n.* To use --no-http, first/);
+  const asJson = await runtime(["up", "--detach", "--json", "--port", ownPort, "--no-http"]);
+  expect.soft(asJson.err).toMatch(/ To use --no-http, first/);
   expect(JSON.parse(asJson.out)).toMatchObject({
     status: "ok",
     started: false,

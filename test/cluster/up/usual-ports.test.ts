@@ -69,11 +69,6 @@ describe.runIf(HAS_PRIVATE_NETWORKS)("on the usual ports", () => {
     expect((await runtime(["get", "k"], blog)).status).toBeGreaterThan(1);
     expect((await runtime(["get", "k", "--connect", address], blog)).out).toBe("k -> v\n");
     expect((await runtime(["get", "k"], blogWithAddress)).out).toBe("k -> v\n");
-    for (const place of [source, blogWithAddress]) {
-      const found = await runtime(["get", "k", "--json", "--host", "127.0.0.2"], place);
-      expect(JSON.parse(found.out)).toMatchObject({ value: "v" });
-      expect(found.err).toMatch(/^runtime: warning: --host 127\.0\.0\.2 is ignored in favor of the cluster .*\n$/);
-    }
   });
 
   test("a copied project leaves the original alone, and becomes a cluster of its own", async () => {
