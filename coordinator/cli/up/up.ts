@@ -37,7 +37,7 @@ import {
 } from "./embedded-store.ts";
 import type { Flags } from "../flags.ts";
 import { progressOutput } from "./growth.ts";
-import { notYetText, unusedText } from "./ignored-options.ts";
+import { notYetText } from "./ignored-options.ts";
 import { LocalCluster } from "./local-cluster.ts";
 import { checkNodePorts, type LocalNode, nodesInUse } from "./local-nodes.ts";
 import { portCommand, redisLine } from "./local-redis.ts";
@@ -51,7 +51,6 @@ const SOCKET_POLL_MS = 50;
 export async function up(given: Flags, [directory]: readonly string[]): Promise<number> {
   const flags = { ...given, clusterFile: UP_CLUSTER_FILE };
   if (flags.partner !== undefined) return await runPartner(flags);
-  if (!flags.background) process.stderr.write(asTyped(unusedText(given)));
   process.stderr.write(asTyped(deletedText(await endDeletedClusters(UP_DIRECTORY))));
   if (directory !== undefined) await linkStore(directory);
   const found = await waitForCluster();
