@@ -9,7 +9,7 @@ import type { Reply } from "../resp.ts";
 import { pairsOf, addIntegers } from "./string.ts";
 
 export const HASH_COMMANDS: DataCommands = {
-  hget: { arity: 3, run: ([key, field = ""], data) => fieldsOf(key, data, [field]).get(field) ?? null },
+  hget: { arity: 3, run: ([key, field = ""], data) => fieldsOf(key, data).get(field) ?? null },
   hmget: { arity: -3, run: hmget },
   hgetall: { arity: 2, run: ([key], data) => new Map(fieldsOf(key, data)) },
   hkeys: { arity: 2, run: ([key], data) => [...fieldsOf(key, data).keys()] },
@@ -34,9 +34,8 @@ export const HASH_COMMANDS: DataCommands = {
   },
 };
 
-/** @param names The fields that the command asks for, if it names them. */
-function fieldsOf(key: Arg, data: WorkingSet, names: Args = []): Map<string, string> {
-  return data.value(key, "hash", names) ?? new Map<string, string>();
+function fieldsOf(key: Arg, data: WorkingSet): Map<string, string> {
+  return data.value(key, "hash") ?? new Map<string, string>();
 }
 
 function hmget([key, ...names]: Args, data: WorkingSet): Reply {
@@ -47,8 +46,7 @@ function hmget([key, ...names]: Args, data: WorkingSet): Reply {
 /** Returns how many fields are new. */
 function put([key, ...args]: Args, command: string, data: WorkingSet): number {
   const pairs = pairsOf(args, command);
-  const names = pairs.map(([name]) => name);
-  const fields = fieldsOf(key, data, names);
+  const fields = fieldsOf(key, data);
   const before = fields.size;
   for (const [name, value] of pairs) fields.set(name, value);
   data.replace(key, fields);
@@ -67,7 +65,7 @@ function hsetnx([key = "", field = "", value = ""]: Args, data: WorkingSet): Rep
 function add<By>(parse: (arg: string) => By, sum: (value: string, by: By) => bigint | string): DataCommand["run"] {
   return ([key, field = "", arg = ""], data) => {
     const by = parse(arg);
-    const fields = fieldsOf(key, data, [field]);
+    const fields = fieldsOf(key, data);
     const result = sum(fields.get(field) ?? "0", by);
     data.replace(key, fields.set(field, String(result)));
     return result;

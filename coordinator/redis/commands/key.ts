@@ -2,7 +2,6 @@
 import { type Lifetime, parseExpire, parseOptions, type TimeUnit, type Args } from "../arguments.ts";
 import { ALL, FIRST_TWO, type DataCommand, type DataCommands } from "./data-command.ts";
 import { type WorkingSet, remainingMs } from "../keyspace/working-set.ts";
-import { legacyCollection } from "../keyspace/legacy-encodings.ts";
 import { OK } from "../replies.ts";
 import { RedisError, type Reply } from "../resp.ts";
 import { type Expiry, typeOf } from "../keyspace/values.ts";
@@ -34,7 +33,7 @@ function count(keys: Args, data: WorkingSet): Reply {
 
 function type([key]: Args, data: WorkingSet): Reply {
   const item = data.get(key);
-  return { status: item === undefined ? "none" : typeOf(legacyCollection(item, "zset") ?? item.value) };
+  return { status: item === undefined ? "none" : typeOf(item.value) };
 }
 
 function del(keys: Args, data: WorkingSet): Reply {

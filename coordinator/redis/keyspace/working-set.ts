@@ -5,9 +5,8 @@
 // run in another thread.
 import { checkKey } from "../../../shared/client/values/options.ts";
 import { KvError } from "../../../shared/errors.ts";
-import type { Arg, Args } from "../arguments.ts";
+import type { Arg } from "../arguments.ts";
 import { keyIn } from "./databases.ts";
-import { legacyCollection } from "./legacy-encodings.ts";
 import { Outbox } from "../pubsub/outbox.ts";
 import { RedisError, replyBytes } from "../resp.ts";
 import { type Expiry, type Item, type Type, typeOf, type Types, type Value } from "./values.ts";
@@ -52,15 +51,13 @@ export class WorkingSet {
   /**
    * Returns the value itself, or undefined if the key is absent. A later command may mutate it, so
    * a reply needs a copy.
-   * @param names The fields that the command asks for, if it names them.
    * @throws RedisError if the value has another type
    */
-  value<Name extends Type>(arg: Arg, type: Name, names: Args = []): Types[Name] | undefined {
+  value<Name extends Type>(arg: Arg, type: Name): Types[Name] | undefined {
     const item = this.get(arg);
     if (item === undefined) return undefined;
-    const value = legacyCollection(item, type, names) ?? item.value;
-    if (typeOf(value) !== type) throw new RedisError(WRONG_TYPE);
-    return value as Types[Name];
+    if (typeOf(item.value) !== type) throw new RedisError(WRONG_TYPE);
+    return item.value as Types[Name];
   }
 
   /** @param item Undefined, an empty collection or an expiry in the past deletes the key. */

@@ -1,4 +1,4 @@
-// The stored encoding of collections, and the legacy encodings.
+// The stored encoding of collections.
 import { expect, test } from "vitest";
 import { createContext } from "../../../../coordinator/redis/context.ts";
 import { encode } from "../../../../coordinator/redis/resp.ts";
@@ -41,30 +41,11 @@ test("a client's own text that looks like a collection stays a string", async ()
   expect(encodeValue('\u0001set ["a"]')).toBeInstanceOf(Uint8Array);
 });
 
-test("Symfony's locks from earlier versions are sorted sets", async () => {
-  const kv = memoryStore();
-  const send = clientOf(kv);
-  const expiresAt = new Date(Date.now() + 60_000);
-  await kv.put("lock", "lock 0:me%20too 10000:__write__", { expiresAt });
-  expect(await send("TYPE lock")).toBe("+zset");
-  expect(await send("ZRANGE lock 0 -1 WITHSCORES")).toBe(
-    `*4 $9 __write__ $13 ${expiresAt.getTime() - 10_000} $6 me too $13 ${expiresAt.getTime()}`,
-  );
-  expect(await send("GET lock")).toMatch(/^\$31 lock 0:me/);
-  expect(await send("ZREM lock __write__")).toBe(":1");
-  expect((await kv.get("lock"))?.text()).toBe(`\u0001zset {"me too":${expiresAt.getTime()}}`);
-  expect((await kv.get("lock"))?.expiresAt).toEqual(expiresAt);
-});
-
-test("Laravel's throttles from earlier versions are hashes for its script only", async () => {
-  const kv = memoryStore();
-  const send = clientOf(kv);
-  const expiresAt = new Date(Date.now() + 60_000);
-  await kv.put("hits", "5", { expiresAt });
-  expect(await send("HGETALL hits")).toMatch(/^-WRONGTYPE /);
-  expect(await send("HGET hits end")).toBe(`$10 ${Math.floor(expiresAt.getTime() / 1_000)}`);
-  expect(await send("HINCRBY hits count 1")).toBe(":6");
-  expect(await send("HGET hits count")).toBe("$1 6");
+test("a string that expires is never taken for a collection", async () => {
+  const send = clientOf(memoryStore());
+  await send("SET hits 5 EX 600");
+  expect(await send("HINCRBY hits count 1")).toMatch(/^-WRONGTYPE /);
+  expect(await send("GET hits")).toBe("$1 5");
 });
 
 test("concurrent writes to the same key are batched", async () => {
