@@ -39,16 +39,16 @@ export interface RunningCluster {
   /** Known when the cluster stops: nodes that the user has started by hand. They keep running. */
   readonly others?: readonly RunningNode[];
   readonly redis?: number | undefined;
-  /** The options in force, such as `--read-cache 64`. Missing before 0.7.0. */
-  readonly tuning?: readonly string[];
-  /** The same for its ports and its security, such as `--port 7401`. Missing before 0.8.0. */
-  readonly serving?: readonly string[];
+  /** The options in force, such as `--read-cache 64`. */
+  readonly tuning: readonly string[];
+  /** The same for its ports and its security, such as `--port 7401`. */
+  readonly serving: readonly string[];
   /** The answer to `restart`: lines for the user. Or the answer to `add`: the id. */
   readonly restarted?: readonly string[];
   /** While it is starting: how far an embedded store has grown. */
   readonly progress?: string | undefined;
-  /** Of the program. Missing in 0.1.0. */
-  readonly version?: string;
+  /** Of the program. */
+  readonly version: string;
   /** Missing if the directory was deleted: then the cluster is shutting down. */
   readonly directory?: string | undefined;
 }
@@ -74,7 +74,9 @@ interface Listeners {
   readonly spare: Server | undefined;
 }
 
-const STARTING: RunningCluster = { address: "", nodes: [] };
+function starting(): RunningCluster {
+  return { address: "", nodes: [], tuning: [], serving: [], version: ownVersion() };
+}
 
 /** The server side, in the supervisor. */
 export class ControlSocket {
@@ -86,7 +88,7 @@ export class ControlSocket {
   readonly #server: Server;
   /** Of the socket file. */
   readonly #inode: bigint | undefined;
-  #running = STARTING;
+  #running = starting();
   #deleted = false;
 
   /** Returns undefined if another process runs in this directory. */
@@ -165,7 +167,7 @@ export class ControlSocket {
 
   #send(client: Socket, running: RunningCluster): void {
     const directory = this.#deleted ? undefined : realPath(this.#directory);
-    client.write(`${JSON.stringify({ ...running, version: ownVersion(), directory })}\n`);
+    client.write(`${JSON.stringify({ ...running, directory })}\n`);
   }
 
   /** Call this last: from then on, another process may start here. */
@@ -193,7 +195,7 @@ async function lockSupervisor(directory: string): Promise<DirectoryLock | undefi
   return await lockDirectory(path.join(directory, LOCK));
 }
 
-/** Undefined if a process listens there without the lock, as one of an earlier release does. */
+/** Undefined if a process listens there without the lock, as after a start on a full disk. */
 async function replaceSocket(file: string): Promise<Server | undefined> {
   const server = await listenOn(file);
   if (server) return server;
@@ -237,7 +239,7 @@ export async function askRunningCluster(
 export async function stopRunningCluster(directory: string): Promise<RunningCluster | undefined> {
   const socket = await reach(directory);
   socket?.write("stop\n");
-  let last = socket && STARTING;
+  let last = socket && starting();
   for await (const running of descriptions(socket)) last = running;
   return last;
 }

@@ -101,7 +101,7 @@ async function checkVersion({ address, version }: RunningCluster, { security }: 
     return undefined; // the shell will say what is wrong
   });
   await session?.close();
-  const text = `The running cluster has another version (${version ?? "0.1.0"}); ${advice}.\n`;
+  const text = `The running cluster has another version (${version}); ${advice}.\n`;
   process.stderr.write(shownOn(process.stderr, text));
 }
 
