@@ -14,8 +14,6 @@ x-holdfast: &holdfast
   pull_policy: never
   environment:
     HOLDFAST_SECRETS: /etc/holdfast
-    # A cluster of 0.9.0 has its token in .env. If it is set, it wins over the file.
-    HOLDFAST_TOKEN: ${HOLDFAST_TOKEN:-}
     HOLDFAST_HEALTHCHECK: "8001 --ready"
   restart: unless-stopped
   stop_grace_period: 30s
@@ -80,19 +78,9 @@ services:
     ports: ["127.0.0.1:6379:6379"]
     volumes: [*secrets]
 
-  # Prometheus reads the token only from a file. Without a read token, it gets the one in .env.
-  # /dev/shm is in memory, and world-writable.
   prometheus:
     image: prom/prometheus:v3.5.0
-    environment:
-      HOLDFAST_TOKEN: ${HOLDFAST_TOKEN:-}
-    entrypoint:
-      - sh
-      - -c
-      - >-
-        umask 077 && rm -f /dev/shm/token && echo "$$HOLDFAST_TOKEN" > /dev/shm/token &&
-        if [ -e /etc/holdfast/read-token ]; then ln -sf /etc/holdfast/read-token /dev/shm/token; fi &&
-        exec prometheus --config.file=/etc/prometheus/prometheus.yaml --storage.tsdb.path=/prometheus
+    entrypoint: [prometheus, --config.file=/etc/prometheus/prometheus.yaml, --storage.tsdb.path=/prometheus]
     restart: unless-stopped
     read_only: true
     cap_drop: [ALL]

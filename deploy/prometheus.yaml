@@ -7,6 +7,6 @@ rule_files: [alerts.yaml]
 scrape_configs:
   # The alerts select this job name.
   - job_name: holdfast
-    authorization: { credentials_file: /dev/shm/token }
+    authorization: { credentials_file: /etc/holdfast/read-token }
     static_configs:
       - targets: ["node-1:8001", "node-2:8001", "node-3:8001", "coordinator-1:8001", "coordinator-2:8001", "redis:8001"]

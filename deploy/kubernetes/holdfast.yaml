@@ -139,7 +139,7 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: secrets, mountPath: /etc/holdfast/secrets, readOnly: true }
-            # For commands that name the paths of 0.9.0.
+            # For a rollback: the script replace-pods of 0.11.0 reads these paths.
             - { name: token, mountPath: /etc/holdfast/token, readOnly: true }
             - { name: tls, mountPath: /etc/holdfast/tls, readOnly: true }
       volumes:
@@ -246,7 +246,7 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: secrets, mountPath: /etc/holdfast/secrets, readOnly: true }
-            # For commands that name the paths of 0.9.0.
+            # For a rollback: the script replace-pods of 0.11.0 reads these paths.
             - { name: token, mountPath: /etc/holdfast/token, readOnly: true }
             - { name: tls, mountPath: /etc/holdfast/tls, readOnly: true }
       volumes:

@@ -50,9 +50,7 @@ interface ComposeService {
   readonly image: string;
   readonly build?: { readonly context: string; readonly dockerfile: string };
   readonly command: string;
-  readonly entrypoint?: readonly string[];
   readonly logging?: object;
-  readonly tmpfs?: readonly string[];
   readonly volumes: readonly string[];
 }
 
@@ -69,13 +67,6 @@ describe("deploy/compose.yaml", () => {
     const files = builds.map(({ context, dockerfile }) => path.resolve(ROOT, "deploy", context, dockerfile));
     expect(files).toEqual([path.join(ROOT, "deploy/Dockerfile")]);
     expect(new Set([redis, ...Object.values(processes)].map((service) => service?.image)).size).toBe(1);
-  });
-
-  test("Prometheus can write its token again after a restart, when Docker gives every tmpfs to root", () => {
-    const [, file] = /credentials_file: (\S+)/.exec(read("deploy/prometheus.yaml")) ?? [];
-    expect(file).toMatch(/^\/dev\/shm\/\w+$/);
-    expect(prometheus?.entrypoint?.join(" ")).toContain(`> ${file} &&`);
-    expect(prometheus?.tmpfs).toBeUndefined();
   });
 
   test("limits the log of every container, which Docker by default does not", () => {

@@ -1,5 +1,5 @@
 // Starts one process of each kind with the command line, variables and mounts of a deployment. Only
-// addresses and paths are replaced. Links stand in for mounts, and a copy for systemd's credentials.
+// addresses and paths are replaced. Links stand in for mounts.
 import fs from "node:fs";
 import path from "node:path";
 import { describe, expect, test } from "vitest";
@@ -9,8 +9,8 @@ import { Authority } from "../support/certificates.ts";
 import { PATIENT_FLAGS } from "../support/patient.ts";
 import { soon, until } from "../support/polling.ts";
 import { freePort } from "../support/ports.ts";
-import { hasReleases, PREVIOUS_RELEASE, RELEASES } from "../support/processes/release.ts";
-import { blockWith, composeServices, type Service, servicesOf, type Tool, TOOLS } from "./services.ts";
+import { hasReleases, PREVIOUS_RELEASE } from "../support/processes/release.ts";
+import { blockWith, composeServices, deployFile, type Service, servicesOf, type Tool, TOOLS } from "./services.ts";
 
 const TOKEN = "the-token-of-this-cluster";
 const NEW_TOKEN = "the-next-token-of-this-cluster";
@@ -20,17 +20,25 @@ const FILES_OF_SECRETS: Readonly<Record<string, readonly string[]>> = {
   "holdfast-read-token": ["read-token"],
   "holdfast-tls": ["ca.pem", "cert.pem", "key.pem"],
 };
-/** Those of 0.9.0 are the last without HOLDFAST_SECRETS. */
-const OLD_FILES = [RELEASES.tenth, PREVIOUS_RELEASE];
 const CURL_TLS = "--cacert secrets/ca.pem --cert secrets/cert.pem --key secrets/key.pem";
 
-/** Without a read token. */
-async function writeOldSecrets(terminal: Terminal, tool: Tool): Promise<void> {
-  if (tool === "Compose") return void (await terminal.shell(`echo HOLDFAST_TOKEN=${TOKEN} > .env`));
+interface Start {
+  readonly port: number;
+  readonly httpPort: number;
+  /** Further options. */
+  readonly more: string;
+}
+
+async function writeSecrets(terminal: Terminal, tool: Tool): Promise<void> {
+  if (tool === "Compose") {
+    const commands = blockWith("chmod 700").match(/(?<=^\$ )(?!docker).*/gm) ?? [];
+    await terminal.shell(`${commands.join("\n").replaceAll("deploy/", "")}\necho ${TOKEN} > secrets/holdfast/token`);
+    return;
+  }
   using authority = new Authority();
   const { ca, cert, key } = authority.issue();
-  await terminal.shell(`mkdir secrets; cd secrets; echo ${TOKEN} > token
-    cp ${ca} ca.pem; cp ${cert} cert.pem; cp ${key} key.pem; cp -r . ../credentials`);
+  await terminal.shell(`mkdir secrets; cd secrets; echo ${TOKEN} > token; echo ${READ_TOKEN} > read-token
+    cp ${ca} ca.pem; cp ${cert} cert.pem; cp ${key} key.pem`);
 }
 
 /** Makes the folder that the service sees as `/`. */
@@ -57,6 +65,22 @@ function mount({ folder }: Terminal, { name, volumes, pod }: Pick<Service, "name
   return root;
 }
 
+/**
+ * Writes the command `start-<kind>`, which listens on free ports of the loopback interface.
+ * @returns the shell commands that set its variables
+ */
+function writeStart(terminal: Terminal, service: Service, { port, httpPort, more }: Start): string {
+  const command = service.command
+    .replaceAll(/ --(?:host|advertise|join|connect|health) \S+| --create/g, "")
+    .replace(/ \d+ /, ` ${port} `)
+    .replace(/--http \d+/, `--http ${httpPort}`);
+  const root = mount(terminal, service);
+  const inRoot = (text: string): string => text.replaceAll(/(?<=[ ="])\/(?=etc|var|data)/g, `${root}/`);
+  const variables = `[ ! -e .env ] || . ./.env; export ${inRoot(service.environment.join(" "))}`;
+  terminal.writeCommand(`start-${service.kind}`, `${variables}\nexec "$NODE" "$ROOT"/${inRoot(command)} ${more} 2>&1`);
+  return variables;
+}
+
 /** @returns the HTTP ports */
 async function startAll(terminal: Terminal, tool: Tool, release?: string): Promise<number[]> {
   const leaderPort = await freePort();
@@ -73,36 +97,25 @@ async function startAll(terminal: Terminal, tool: Tool, release?: string): Promi
     const service = services.find((candidate) => candidate.kind === kind);
     if (service === undefined) continue;
     const httpPort = await freePort();
-    const command = service.command
-      .replaceAll(/ --(?:host|advertise|join|connect|health) \S+| --create/g, "")
-      .replace(/ \d+ /, ` ${kind === "serve" ? leaderPort : await freePort()} `)
-      .replace(/--http \d+/, `--http ${httpPort}`);
-    const root = mount(terminal, service);
-    const inRoot = (text: string): string => text.replaceAll(/(?<=[ ="])\/(?=etc|var|data)/g, `${root}/`);
-    const variables = `[ ! -e .env ] || . ./.env; export ${inRoot(service.environment.join(" "))}`;
-    terminal.writeCommand(`start-${kind}`, `${variables}\nexec "$NODE" "$ROOT"/${inRoot(command)} ${more} 2>&1`);
+    const port = kind === "serve" ? leaderPort : await freePort();
+    const variables = writeStart(terminal, service, { port, httpPort, more });
     const running = terminal.start(`./start-${kind}`);
     const ready = { node: /joined the cluster/, follow: /following the cluster/ }[kind] ?? /listening/;
     await until(`the start of ${service.name}`, () => ready.test(running.printed()));
-    if (command.includes("--http")) httpPorts.push(httpPort);
+    if (service.command.includes("--http")) httpPorts.push(httpPort);
     if (kind === "node" && release === undefined)
       await soon(() => terminal.shell(`${variables}; "$NODE" "$ROOT/deploy/healthcheck.mjs" ${httpPort} --ready`));
   }
   return httpPorts;
 }
 
-/** Runs the entry point of Compose's Prometheus, up to its own program. */
-async function tokenOfPrometheus(terminal: Terminal): Promise<string> {
-  const { entrypoint = [], volumes = [] } = composeServices()["prometheus"] ?? {};
+/** What Compose's Prometheus finds in its `credentials_file`. */
+function tokenOfPrometheus(terminal: Terminal): string {
+  const { volumes = [] } = composeServices()["prometheus"] ?? {};
   const root = mount(terminal, { name: "prometheus", volumes });
   expect(fs.existsSync(`${root}/etc/holdfast/token`)).toBe(false);
-  const script = entrypoint
-    .at(-1)
-    ?.replaceAll("$$", "$")
-    .replaceAll("/dev/shm", root)
-    .replaceAll("/etc/", `${root}/etc/`);
-  terminal.writeCommand("bin/prometheus", `cat ${root}/token`);
-  return (await terminal.shell(`[ ! -e .env ] || . ./.env; ${script}`)).trim();
+  const [, file] = /credentials_file: (\S+)/.exec(deployFile("prometheus.yaml")) ?? [];
+  return fs.readFileSync(root + file, "utf8").trim();
 }
 
 describe.each(TOOLS)("%s", (tool) => {
@@ -121,30 +134,17 @@ describe.each(TOOLS)("%s", (tool) => {
       });
   }
 
-  test.skipIf(!hasReleases()).for(OLD_FILES)("the files of %s start today's programs", async (release) => {
+  test.skipIf(!hasReleases())("the files of the previous release start today's programs", async () => {
     await using terminal = await Terminal.open();
-    await writeOldSecrets(terminal, tool);
-    await expectScrapes(terminal, await startAll(terminal, tool, release), TOKEN, NEW_TOKEN);
-  });
-
-  test("today's files work with the secrets of 0.9.0", async () => {
-    await using terminal = await Terminal.open();
-    await writeOldSecrets(terminal, tool);
-    const token = tool === "Compose" ? await tokenOfPrometheus(terminal) : TOKEN;
-    await expectScrapes(terminal, await startAll(terminal, tool), token, NEW_TOKEN);
+    await writeSecrets(terminal, tool);
+    await expectScrapes(terminal, await startAll(terminal, tool, PREVIOUS_RELEASE), TOKEN, NEW_TOKEN);
   });
 
   test("Prometheus can only read, and every server sees a new admin token", async () => {
     await using terminal = await Terminal.open();
-    if (tool === "Compose") {
-      const commands = blockWith("chmod 700").match(/(?<=^\$ )(?!docker).*/gm) ?? [];
-      await terminal.shell(commands.join("\n").replaceAll("deploy/", ""));
-    } else {
-      await writeOldSecrets(terminal, tool);
-      await terminal.shell(`echo ${READ_TOKEN} > secrets/read-token`);
-    }
+    await writeSecrets(terminal, tool);
     const ports = await startAll(terminal, tool);
-    const readToken = tool === "Compose" ? await tokenOfPrometheus(terminal) : READ_TOKEN;
+    const readToken = tool === "Compose" ? tokenOfPrometheus(terminal) : READ_TOKEN;
     await expectScrapes(terminal, ports, readToken, NEW_TOKEN);
     expect(await curl(terminal, readToken, `${ports[0]}/keys/apple -X DELETE`)).toMatch(/^HTTP\S+ 403/);
 
@@ -152,4 +152,18 @@ describe.each(TOOLS)("%s", (tool) => {
     const oldToken = await terminal.shell(`cat ${file}; echo ${NEW_TOKEN} > next; mv next ${file}`);
     await expectScrapes(terminal, ports, NEW_TOKEN, oldToken.trim());
   });
+});
+
+// Compose passes --insecure, so a server that started would accept every client.
+test.for(servicesOf("Compose"))("with a token only in .env, Compose's $name refuses to start", async (service) => {
+  await using terminal = await Terminal.open();
+  await terminal.shell(`echo HOLDFAST_TOKEN=${TOKEN} > .env`);
+  const more = service.kind === "redis" ? `--connect 127.0.0.1:${await freePort()}` : "";
+  writeStart(terminal, service, { port: await freePort(), httpPort: await freePort(), more });
+  const running = terminal.start(`sh -c './start-${service.kind}; echo status $?'`);
+  await until(`the first line of ${service.name}`, () => running.printed().includes("\n"));
+  expect(running.printed()).toMatch(
+    /a server needs a token; copy the cluster's admin token to \S+\/etc\/holdfast\/token/,
+  );
+  await soon(() => expect(running.printed()).toMatch(/^status [12]$/m));
 });

@@ -33,8 +33,7 @@ export interface Service {
 
 interface ComposeService {
   readonly command?: string;
-  readonly entrypoint?: readonly string[];
-  readonly environment: Readonly<Record<string, string>>;
+  readonly environment?: Readonly<Record<string, string>>;
   readonly volumes?: readonly string[];
 }
 
@@ -67,13 +66,12 @@ function units(release?: string): Omit<Service, "kind">[] {
     const [, program, rest] = /^ExecStart=\/usr\/bin\/(\S+) (.*)/m.exec(text) ?? [];
     const command = `${program === "holdfast" ? "runtime" : "node_server"} ${rest}`;
     const environment = /^Environment=(.*)/m.exec(text)?.[1]?.split(" ") ?? [];
-    if (/^LoadCredential=/m.test(text)) environment.push("CREDENTIALS_DIRECTORY=credentials");
     return { name, command, environment };
   });
 }
 
 function containers(release?: string): Omit<Service, "kind">[] {
-  return Object.entries(composeServices(release)).flatMap(([name, { command, environment, volumes = [] }]) => {
+  return Object.entries(composeServices(release)).flatMap(([name, { command, environment = {}, volumes = [] }]) => {
     const variables = Object.entries(environment).map(([variable, value]) => `${variable}="${value}"`);
     return command === undefined ? [] : [{ name, command, environment: variables, volumes }];
   });

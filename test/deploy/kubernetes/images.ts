@@ -14,7 +14,7 @@ export interface Image {
 
 export const OLD_RELEASE = PREVIOUS_RELEASE;
 /** As the manifests of that release name it. */
-export const OLD_IMAGE = "holdfast:0.10.0";
+export const OLD_IMAGE = "holdfast:0.11.0";
 /** Two tags of this version, so that there is something to update. */
 export const NEW_IMAGE = "registry.example/holdfast:new";
 export const NEWER_IMAGE = "registry.example/holdfast:newer";

@@ -51,7 +51,7 @@ async function startRelease(): Promise<void> {
   for (const zone of ["a", "b", "c"]) for (const number of [1, 2, 3]) await addMachine(`${zone}${number}`, zone);
   void runKubelet(images);
   await follow("create namespace");
-  // A cluster that began with 0.4.0 has a certificate without the name of the service.
+  // Without the name of the service, so that `connectApplication` can see a renewal take effect.
   await sh(blockWith("subjectAltName").replace(`DNS:${SERVICE},`, ""));
   await sh(
     `git -C ${quoted(ROOT)} show ${OLD_RELEASE}:deploy/kubernetes/holdfast.yaml | kubectl -n holdfast apply -f -`,
