@@ -15,7 +15,7 @@ import { connect } from "../../shared/client/client.ts";
 import { LONG } from "../support/long.ts";
 import { PATIENT } from "../support/patient.ts";
 import { type ClusterOptions, ClusterProcess } from "../support/processes/cluster-process.ts";
-import { buildRelease, hasReleases, PREVIOUS_RELEASE, RELEASES } from "../support/processes/release.ts";
+import { buildRelease, hasReleases, PREVIOUS_RELEASE } from "../support/processes/release.ts";
 import { seededRandom } from "../support/random.ts";
 import { SEED } from "../support/seed.ts";
 import { Fleet, type Member, PATIENCE_MS, type Plan } from "./bullmq-fleet.ts";
@@ -152,23 +152,10 @@ test(
   },
 );
 
-const LATER_WORKERS = [
-  RELEASES.fifth,
-  RELEASES.sixth,
-  RELEASES.seventh,
-  RELEASES.eighth,
-  RELEASES.ninth,
-  RELEASES.tenth,
-];
-const MIXED = [
-  { commit: RELEASES.fourth, servers: "new" },
-  { commit: PREVIOUS_RELEASE, servers: "its" },
-  ...(LONG ? LATER_WORKERS.map((commit) => ({ commit, servers: "new" })) : []),
-];
-test.skipIf(!hasReleases()).each(MIXED)("$commit and today share a queue on $servers servers", async (mixed) => {
-  const release = buildRelease(mixed.commit);
+test.skipIf(!hasReleases())("the previous release and today share a queue on its servers", async () => {
+  const release = buildRelease(PREVIOUS_RELEASE);
   const build = pathToFileURL(`${release}/dist/`).href;
-  const { fleet } = await startAll({ nodes: 1, build: mixed.servers === "its" ? release : undefined });
+  const { fleet } = await startAll({ nodes: 1, build: release });
   await fleet.ended(fleet.start({ role: "producer", adds: KINDS, build }));
   // Each kind of worker dies with jobs, which the other kind or its own may recover.
   await fleet.ended(

@@ -139,11 +139,11 @@ test("a flow with a job that fits into no transaction is refused before its firs
   expect([...(await keysOf("huge:q~job/")), ...(await keysOf("huge:~flow/"))]).toEqual([]);
 });
 
-test("a worker finishes the steps that a producer of release 0.3.0 has left", async () => {
+test("a worker finishes the steps that a producer of release 0.3.0 has left, though one is missing", async () => {
   const name = `legacy:~flow/${orderAt(Date.now())}/dead/`;
-  for (const id of ["1", "2"]) await kv.putJson(`${name}00000${id}`, { add: [{ id, job: JOB, queueKey: "legacy:q" }] });
+  for (const id of ["1", "3"]) await kv.putJson(`${name}00000${id}`, { add: [{ id, job: JOB, queueKey: "legacy:q" }] });
   await resumeLater("legacy:q");
-  expect(await keysOf("legacy:q~job/")).toEqual(["legacy:q~job/1", "legacy:q~job/2"]);
+  expect(await keysOf("legacy:q~job/")).toEqual(["legacy:q~job/1", "legacy:q~job/3"]);
   expect(await keysOf("legacy:~flow/")).toEqual([]);
 });
 

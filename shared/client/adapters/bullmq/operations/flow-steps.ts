@@ -155,7 +155,7 @@ async function firstCursor(tx: Tx, flow: Flow, steps: number): Promise<Cursor> {
 
 async function advance(tx: Tx, flow: Flow, from: Cursor, most: number): Promise<Progress> {
   const key = stepKey(flow, from.step);
-  // A producer of release 0.3.0 deletes its steps without moving the cursor.
+  // A step may be missing, as after an operator's delete. That must not block the flow for ever.
   const step = (await tx.get<Step>(key)) ?? { release: [] };
   const end = from.items + most;
   const part =

@@ -45,7 +45,7 @@ export type SchedulerOptions = Partial<Omit<Scheduler, "next" | "ic" | "data" | 
 
 /** How many time slots may be skipped because earlier jobs still have their ids. */
 const SKIPPED_MAX = 32;
-/** Release 0.3.0 reads only inline data, and accepts up to this much. */
+/** Larger data is stored under `large/`. */
 const INLINE_BYTES_MAX = 128 * 1024;
 
 export function schedulerKey(queue: QueueState, id: string): string {

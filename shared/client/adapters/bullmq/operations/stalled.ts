@@ -3,8 +3,8 @@
 //   stalled   what the previous check has seen
 //
 // A job is stalled if its lock has expired and was already there at the previous check. So after an
-// outage, a worker gets time to extend its locks, and so does a worker of release 0.3.0, whose
-// locks are by its own clock. The checks share their state, so each worker can be short-lived.
+// outage, a worker gets time to extend its locks. The checks share their state, so each worker can
+// be short-lived.
 
 import { emitState, findJobAt, moveJob } from "../store/job-state.ts";
 import type { QueueState } from "../store/queue-state.ts";

@@ -49,8 +49,7 @@ export class Presence {
     const lines: string[] = [];
     try {
       for await (const entry of kv.scan({ prefix: this.#prefix, values: true })) {
-        // Release 0.3.0 stores no address.
-        const [process, address = process] = entry.key.slice(this.#prefix.length).split("/");
+        const [process, address] = entry.key.slice(this.#prefix.length).split("/");
         for (const [index, name] of entry.json<string[]>().entries())
           lines.push(`id=${process}-${index} addr=${address} name=${name}`);
       }

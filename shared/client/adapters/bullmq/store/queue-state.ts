@@ -400,10 +400,8 @@ export class QueueState {
 
   #receive({ key, entry }: Change): void {
     const id = key.slice(this.keyOf("event/").length);
-    if (id.endsWith(`/${this.registry.process}`)) return;
-    // Release 0.3.0 stores null for an aborted transaction.
-    const record = entry?.json<EventRecord | null>();
-    if (!entry || !record) return;
+    if (!entry || id.endsWith(`/${this.registry.process}`)) return;
+    const record = entry.json<EventRecord>();
     const { cache } = this.registry;
     for (const name of [...(record.put ?? []), ...(record.gone ?? [])])
       cache.invalidate(this.keyOf(name === "meta" ? name : `job/${idOf(name)}`));

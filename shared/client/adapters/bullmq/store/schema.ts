@@ -123,7 +123,7 @@ export interface Outcome {
 export type Locks = Readonly<Record<string, Lock>>;
 export interface Lock {
   readonly token: string;
-  /** The expiry, by the cluster's clock. Release 0.3.0 uses the worker's. */
+  /** The expiry, by the cluster's clock. */
   readonly until: number;
 }
 
@@ -132,7 +132,7 @@ export type Meta = Readonly<Record<string, string | number>>;
 
 export const EVENT_TTL_MS = 3_600_000;
 
-/** `event/ORDER/PROCESS` */
+/** `event/ORDER/PROCESS`. Release 0.3.0 has stored null there for an aborted transaction. */
 export interface EventRecord {
   readonly events: readonly Fields[];
   /** Written and deleted keys that other processes cache. */
