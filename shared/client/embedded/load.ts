@@ -14,7 +14,7 @@ export interface Stores {
   readonly attach: Attach;
 }
 
-/** From the root of the package. Bundles of earlier versions look for it there. */
+/** From the root of the package. */
 const IMPORTER = "dist/coordinator/embedded/import-stores.cjs";
 const ADVICE =
   "If the application is bundled, install the package beside the bundle, and set " +

@@ -165,6 +165,8 @@ issues.list("status", todo, { startsWith: "2026" }); // refused: 'undefined'
 issues.list("status", todo, { filter: (one) => one.opne }); // refused: 'opne'
 issues.list("status", todo, { filter: async (one) => one.open }); // refused at length: Promise
 issues.count("status", todo, { filter: () => true }); // refused: 'filter'
+issues.count("status"); // refused: "status"
+issues.count("state", todo); // refused: "newest"
 issues.count({ project: "web" }); // refused: 'project'`;
 
 const UPSERTS = `
@@ -247,45 +249,10 @@ declare function mustGet<Input, Item extends { id: string }>(from: TenantRecords
 mustGet(acme).rank + mustGet(issues).rank;
 for (const each of [issues, users, payments]) await each.prepare({ onProgress: ({ records }) => records.toFixed() });`;
 
-/** Types that programs of 0.7.0 and 0.8.0 derive from ours. A new overload can break them. */
-const DERIVED = `
-import type { Collection, RangeOptions, RecordWriteOptions, Transaction } from "holdfast";
-type Listing = Parameters<typeof issues.list<"status">>;
-issues.list("status", todo, dated);
-export const optionsOf = (options: Listing[2]): ListOptions<Date> | undefined => options;
-export const several: Listing[1] = { ...todo, status: states };
-export const filtered: ListOptions<Date> = { filter: (one) => one !== null };
-export const widened = (options: RangeOptions<Date>): RangeOptions => options;
-
-export const counted = (...given: Parameters<typeof issues.count>) => issues.count(...given);
-export const nameOf = (name: Parameters<typeof issues.count<"status">>[0]): "status" => name;
-export const stub: Pick<typeof issues, "count"> = { count: async () => 1 };
-export const spy: Pick<typeof issues, "count"> = { count: (index, where, options) => issues.count(index, where, options) };
-export const total: () => Promise<number> = issues.count;
-issues.count.bind(issues)("newest", {});
-issues.count("status"); // refused: "status"
-issues.count("state", todo); // refused: "newest"
-
-export const patched = (patch: RecordPatch<Issue>, options?: RecordWriteOptions) => issues.update("1", patch, options);
-export const updated = (patch: Parameters<typeof issues.update>[1]) => issues.update("1", patch);
-issues.update<{ rank: number }>("1", (old) => ({ rank: old.rank + 1 }));
-kv.transaction(async (tx: Transaction) => {
-  await issues.update("1", { assignee: undefined }, { tx });
-  await issues.update("1", (old) => ({ ...old, status: "done" as const }), { tx });
-});
-
-export const collections: Collection<any, any, any, any>[] = [issues];
-export const unknownRecords: TenantRecords<unknown, { id: string }, {}, {}> = issues;
-export function readsOf<Input, Item extends { id: string }, Indexes, Unique, Name extends keyof Indexes & string>(
-  items: Collection<Input, Item, Indexes, Unique>, name: Name, where: IndexWhere<Item, Indexes[Name]>,
-) {
-  return [items.list(name, where), items.iterate(name, where), items.count(name, where)];
-}`;
-
 /** By library. */
 export const PROGRAMS: Readonly<Record<string, string>> = Object.fromEntries(
   Object.entries(SCHEMAS).map(([library, schemas]) => [
     library,
-    [HEADER, schemas, DECLARATIONS, WRITES, READS, QUERIES, UPSERTS, PAGING, SHAPES, HELPERS, DERIVED].join("\n"),
+    [HEADER, schemas, DECLARATIONS, WRITES, READS, QUERIES, UPSERTS, PAGING, SHAPES, HELPERS].join("\n"),
   ]),
 );

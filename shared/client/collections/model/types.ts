@@ -2,7 +2,7 @@
 //
 // `Input` is what the schema accepts, and `Output` what it returns: a record. `Indexes` and
 // `Unique` are the literal types of those two options. Where `Output` is a union, `extends unknown`
-// takes each member by itself. The package exports every type of this file, so none can be renamed.
+// takes each member by itself. The package exports every type of this file.
 import type { KvError } from "../../../errors.ts";
 import type { CommitOptions } from "../../values/options.ts";
 import type { StandardSchema } from "../../values/schema.ts";
@@ -154,9 +154,8 @@ export interface RecordOptions extends CommitOptions {
 
 /** For `insert`, `put`, `update` and `upsert` of a collection. */
 export interface RecordWriteOptions extends RecordOptions {
-  // The methods narrow it, because programs extend this interface together with `RecordOptions`.
   /** As for a read, but not that of `kv.watchQuery`. */
-  readonly tx?: Transaction | undefined;
+  readonly tx?: (Transaction & { readonly isReadOnly?: never }) | undefined;
   /**
    * The record and its index entries expire after this many ms. `null` means never. `update(id, {},
    * { ttlMs })` changes only the expiry. Reads do not return the expiry, so also store it in a
@@ -270,10 +269,7 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
    * @example
    * const { id } = await users.insert({ email: "ann@example.org", city: "Rome", age: 34 });
    */
-  insert(
-    record: NewRecord<Input, Output>,
-    options?: RecordWriteOptions & { readonly tx?: (Transaction & { readonly isReadOnly?: never }) | undefined },
-  ): Promise<Output>;
+  insert(record: NewRecord<Input, Output>, options?: RecordWriteOptions): Promise<Output>;
 
   /**
    * Inserts the records of an array, a generator or a stream of any length. It writes them in
@@ -313,10 +309,7 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
    * @example
    * await users.put({ id: "u1", email: "ann@example.org", city: "Oslo", age: 34 });
    */
-  put(
-    record: Output | (NewRecord<Input, Output> & { id: string }),
-    options?: RecordWriteOptions & { readonly tx?: (Transaction & { readonly isReadOnly?: never }) | undefined },
-  ): Promise<Output>;
+  put(record: Output | (NewRecord<Input, Output> & { id: string }), options?: RecordWriteOptions): Promise<Output>;
 
   /**
    * Replaces some fields of a record atomically. It keeps the other fields, and by default the
@@ -336,7 +329,6 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
     id: Output["id"],
     patch: RecordUpdate<Output, Result, Ignores>,
     options?: RecordWriteOptions & {
-      readonly tx?: (Transaction & { readonly isReadOnly?: never }) | undefined;
       /**
        * True skips the fields that are undefined in the patch, and false removes them. By default,
        * they are removed with a warning. In the result of a function, undefined always removes.
@@ -370,7 +362,6 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
       readonly update: RecordUpdate<Output, Result, Ignores>;
     },
     options?: RecordWriteOptions & {
-      readonly tx?: (Transaction & { readonly isReadOnly?: never }) | undefined;
       readonly ignoreUndefined?: Ignores | undefined;
     },
   ): Promise<Output>;
@@ -384,7 +375,7 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
    */
   delete(
     id: Output["id"],
-    options?: RecordOptions & { readonly tx?: (Transaction & { readonly isReadOnly?: never }) | undefined },
+    options?: Omit<RecordWriteOptions, "ttlMs" | "expiresAt">,
   ): Promise<{ readonly found: boolean }>;
 
   /**
@@ -432,25 +423,13 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
     options?: Omit<ListOptions<IndexBound<Output, Indexes[Name]>, Output>, "tx">,
   ): AsyncGenerator<RecordPage<Output>, void, undefined>;
 
-  // A wrapper such as `(index, where, options) => …` only gets its types if all three signatures
-  // have the same type parameter, and take that many arguments.
   /**
    * Counts one tenant's records, or the records that have no tenant. It searches all slots, so
    * counting an index without `by` is faster.
    * @example
    * const total = await users.count();
    */
-  count<_Name extends keyof Indexes & string>(options?: CommitOptions, ...none: never[]): Promise<number>;
-  /**
-   * For a wrapper that passes on the arguments of either other form.
-   * @hidden
-   */
-  count<Name extends keyof Indexes & string>(
-    index: Name | CommitOptions | undefined,
-    where: ListWhere<IndexWhere<Output, Indexes[Name]>>,
-    options?: RangeOptions<IndexBound<Output, Indexes[Name]>>,
-  ): Promise<number>;
-  // `Parameters` compares an overload with `any` for its `Name`, and without `Extract` gives never.
+  count(options?: CommitOptions): Promise<number>;
   /**
    * Counts the entries in some groups of a sorted index, without reading their records.
    * @example
@@ -458,8 +437,8 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
    */
   count<Name extends keyof Indexes & string>(
     index: Name,
-    where: ListWhere<IndexWhere<Output, Indexes[Extract<keyof Indexes, Name>]>>,
-    options?: RangeOptions<IndexBound<Output, Indexes[Extract<keyof Indexes, Name>]>>,
+    where: ListWhere<IndexWhere<Output, Indexes[Name]>>,
+    options?: RangeOptions<IndexBound<Output, Indexes[Name]>>,
   ): Promise<number>;
 
   /**
