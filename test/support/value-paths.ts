@@ -97,8 +97,6 @@ export interface Writer {
   readonly takes: "one" | "transaction";
   /** The path carries bytes, and stores them as text if they are UTF-8. */
   readonly guessesText?: boolean;
-  /** The same, but not if `fitsOlderLines` denies it. */
-  readonly sparesOlderReaders?: boolean;
   /** The values are in a JSON body, whose size is limited. */
   readonly hasJsonBody?: boolean;
   readonly write: (doors: Doors, pairs: Pairs) => Promise<unknown>;
@@ -205,7 +203,6 @@ export const WRITERS: Readonly<Record<string, Writer>> = {
   "REST PUT of a raw body": {
     ...each((doors, key, value) => doors.rest("PUT", `/keys/${key}`, Buffer.from(value))),
     guessesText: true,
-    sparesOlderReaders: true,
   },
   "REST append": {
     ...each((doors, key, value) => doors.rest("POST", `/keys/${key}/append`, { value: wire(value) })),
@@ -224,7 +221,6 @@ export const WRITERS: Readonly<Record<string, Writer>> = {
   "shell put": {
     ...each((doors, key, value) => doors.script(`put ${key} --file ${doors.file(value)}`)),
     guessesText: true,
-    sparesOlderReaders: true,
   },
   "shell atomic": {
     takes: "transaction",
