@@ -284,7 +284,7 @@ test("W7: --accept-old-data expires all cursors once, and the leader drops what 
 
 test("W8: a follower is up to date only when it has acknowledged every change, and lately", () => {
   const world = cluster({ nodes: ["A"] });
-  const follower = new Listener(world, { follower: "backups", acknowledges: true });
+  const follower = new Listener(world, { follower: "backups" });
   const behindMs = (): unknown => (world.ask({ op: "status" })["followers"] as Message[])[0]?.["behindMs"];
   const acknowledge = (token = follower.token): void => {
     follower.ping(token);
@@ -304,22 +304,6 @@ test("W8: a follower is up to date only when it has acknowledged every change, a
   expect(behindMs()).toBe(0);
   world.runFor(6_000); // its copy is gone, although nothing has changed
   expect(behindMs()).toBeGreaterThan(6_000);
-});
-
-test("an older follower that hangs falls behind, although its connection still takes changes", () => {
-  const world = cluster({ nodes: ["A"] });
-  const follower = new Listener(world, { follower: "backups" });
-  const behindMs = (): unknown => (world.ask({ op: "status" })["followers"] as Message[])[0]?.["behindMs"];
-  for (let ping = 0; ping < 4; ping++) {
-    world.runFor(10_000);
-    expect(behindMs()).toBe(0);
-    follower.ping();
-  }
-  world.runFor(60_000);
-  expect(behindMs()).toBeGreaterThan(30_000);
-  follower.ping();
-  world.runFor(100);
-  expect(behindMs()).toBe(0);
 });
 
 test("a one-off backup gives up on slots that stay unavailable, and a follower waits for them", () => {

@@ -61,7 +61,7 @@ test("a switchover over a slow link ends with every key in the second cluster, a
     Array.from({ length: 100 }, (_, index) => [`page:${index}`, `"${index}"`.repeat(1_000)] as const),
   );
   await source.put("bytes", new Uint8Array([0, 255]), { ttlMs: 3_600_000 });
-  for (const key of ["holdfast:switchover", "holdfast:switchover:1", "holdfast:applications:2999"])
+  for (const key of ["holdfast:switchover:1", "holdfast:applications:2999"])
     await source.put(key, "", { ttlMs: 3_600_000 });
   await source.stream("chat").add("before");
   using link = await slowLink(first.addresses.join(), 250);
