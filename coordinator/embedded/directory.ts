@@ -232,10 +232,10 @@ async function lockWithin(directory: string, waitMs: number): Promise<DirectoryL
   }
 }
 
-/** The command that has last opened the store, unless it has closed it. 0.8.0 records no name. */
+/** The command that has last opened the store, unless it has closed it. */
 export function commandIn(store: string): { readonly name: string; readonly pid: unknown } {
   const { command, pid } = fieldsInFile(path.join(store, COMMAND_FILE));
-  return { name: typeof command === "string" ? command : "backup", pid };
+  return { name: String(command), pid };
 }
 
 function openElsewhere(directory: string, error: DirectoryInUseError): KvError {

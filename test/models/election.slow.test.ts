@@ -1,6 +1,6 @@
 // Checks the model of the election. These rules are redundant in it, and stay:
 //
-// - N1-votes and N1-answers: either is enough, and a rolling upgrade from 0.6.0 has only one.
+// - N1-votes and N1-answers: either is enough for votes, and the second also checks heartbeats.
 // - V1: a disk without a record is another incarnation, whose vote does not count (N1).
 // - V5-old: a new leader first has its state accepted (C1-rewrite), which is Raft's remedy, too.
 import { checkModel } from "./check.ts";

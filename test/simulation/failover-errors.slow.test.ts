@@ -81,11 +81,6 @@ async function expectNoProblems(cluster: ScriptedCluster, fault: (world: World) 
   expect(world.leader?.process.name).toBe(SECOND);
 }
 
-// With an etcd, the successor reads the journals, because the leader does not close them (T16).
-test.each([false, true])("no everyday call fails in a handover with records of 0.10.0 (etcd: %s)", (etcd) =>
-  expectNoProblems(new ScriptedCluster(SEED, new Set(["C21-recorded"]), { readCache: true, etcd }), FAULTS["stopped"]!),
-);
-
 describe.each(Object.entries(FAULTS))(`with the leader %s (seed ${SEED})`, (_name, fault) => {
   test("no everyday call fails, from one client or from three", () =>
     expectNoProblems(new ScriptedCluster(SEED, new Set(), { readCache: true }), fault));

@@ -33,7 +33,6 @@ import {
   type Version,
   ZERO,
 } from "../../../shared/model/record.ts";
-import { tooOldText } from "../../../shared/protocol/version.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import type { Answer } from "../replicas/link.ts";
 import { isOnlyCopy, withNewTimeline } from "../watch/timelines.ts";
@@ -180,8 +179,6 @@ interface Discovery {
   readonly found: FoundVoter[];
   /** The highest epoch seen so far. */
   epoch: number;
-  /** The address of a node of the first two releases. Its votes name no incarnation (N1). */
-  tooOld?: string;
 }
 
 export function* campaign(candidate: VoterCandidate, options: CampaignOptions): Coroutine<CampaignResult> {
@@ -300,7 +297,6 @@ function learnFrom(
   if (isNode && answer["cluster"] === null && address !== undefined) known.blank.add(address);
   if (answer["cluster"] !== candidate.cluster) return;
   const found = answer as Answer & InspectResult;
-  if (isNode && found.log === undefined && address !== undefined) known.tooOld = address;
   known.epoch = Math.max(known.epoch, found.promised, found.fence);
   keepNewest(known, found.ballot, found.state);
   if (isMisrouted(known.state, found, address)) return;
@@ -410,7 +406,6 @@ function* collectPromises(candidate: VoterCandidate, known: Discovery): Coroutin
     if (known.state !== state) continue;
     if (!hasMajority(state, promised)) {
       const without = missingVoters(state, promised);
-      if (known.tooOld !== undefined) return { type: "waiting", missing: without, because: tooOldText(known.tooOld) };
       return { type: "waiting", missing: without, ...explainOldCopies(candidate, without) };
     }
     return yield* proposeState(candidate, withNewTimeline(state, epoch, candidate.owner, inherited), epoch);

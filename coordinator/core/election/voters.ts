@@ -184,8 +184,8 @@ export class Voters {
 }
 
 /**
- * N1: turns the consent of any other voter or disk into a refusal. A heartbeat names neither, and a
- * node of 0.6.0 votes for every incarnation of its id.
+ * N1: turns the consent of any other voter or disk into a refusal. A heartbeat names neither, so
+ * its receiver cannot refuse it.
  */
 function onlyFrom(state: ClusterState, { id }: Voter, answer: Future<Answer>): Future<Answer> {
   const checked = new Future<Answer>();
