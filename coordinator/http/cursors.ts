@@ -2,14 +2,12 @@
 // a key, which can have `&`, `+`, `#` or `%`, and begins with a digit.
 
 const ENCODED = "k";
-const URL_SAFE = /^[\w.~:-]*$/;
 
-/** A safe one stays as it is, so that it also works at a coordinator of an earlier release. */
 export function encodeCursor(cursor: string): string {
-  return URL_SAFE.test(cursor) ? cursor : ENCODED + Buffer.from(cursor).toString("base64url");
+  return ENCODED + Buffer.from(cursor).toString("base64url");
 }
 
-/** The leader refuses any other text. */
+/** Other text is left to the leader, which accepts its own cursors. */
 export function decodeCursor(text: string): string {
   return text.startsWith(ENCODED) ? Buffer.from(text.slice(ENCODED.length), "base64url").toString() : text;
 }

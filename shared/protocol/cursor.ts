@@ -3,8 +3,7 @@
 //   3.1042-5f0c2a91.9be2c1f0       version, cluster, and the timeline of that version's epoch (W7)
 //   3.1042-5f0c2a91.9be2c1f0:1040  from an only copy, whose newest write had version 3.1040 (W12)
 //
-// Older releases cannot parse the last two parts. So the protocol carries each in a field of its
-// own, which they ignore.
+// The protocol carries each of the last two parts in a field of its own.
 import { type ClusterId, format, parsePair, type Version } from "../model/record.ts";
 
 const CLUSTER_CHARS = 8;
@@ -40,10 +39,6 @@ export function formatCursor(version: Version, cluster: string): string {
 
 export function withHistory(cursor: string, { timeline, newest }: CursorHistory): string {
   return cursor + (timeline === undefined ? "" : `.${timeline}`) + (newest === undefined ? "" : `:${newest}`);
-}
-
-export function withoutNewest(cursor: string): string {
-  return cursor.replace(/:\d+$/, "");
 }
 
 /** Undefined if the text is not a cursor. */

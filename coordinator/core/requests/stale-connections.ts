@@ -10,7 +10,7 @@ import { KvError } from "../../../shared/errors.ts";
 import type { ClientNumber } from "../sequencer/operation.ts";
 
 interface Connection {
-  /** The same for all connections of one client. Older clients have none. */
+  /** The same for all connections of one client. Undefined if its hello has none. */
   readonly clientId: string | undefined;
   state: "unused" | "writing" | "stale";
 }

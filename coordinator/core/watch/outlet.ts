@@ -2,8 +2,7 @@
 //
 // The request `watches` opens a shared outlet, to which a client adds all of its watchers. Its
 // lines name the watchers that they are for, and one cursor serves all that are up to date (W9).
-// The request `watch` opens an outlet for a single watcher, as REST, followers and older clients
-// need it.
+// The request `watch` opens an outlet for a single watcher, as REST and followers need it.
 import type { KvError } from "../../../shared/errors.ts";
 import type { Version } from "../../../shared/model/record.ts";
 import { ONE_OFF_FOLLOWER, type WatchAnswer } from "../../../shared/protocol/client-messages.ts";

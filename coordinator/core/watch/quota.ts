@@ -14,7 +14,7 @@ const LIMITS: Readonly<Record<Resource, number>> = {
 };
 
 const UNITS: Readonly<Record<Resource, string>> = {
-  singles: "watches over REST or from older clients",
+  singles: "watches over REST",
   watches: "watches",
   bytes: "bytes of watched prefixes",
 };

@@ -68,12 +68,11 @@ export async function atLeastOnce<Result>(write: () => Promise<Result>): Promise
 
 /** @param isOwn Default: all keys with the prefix. */
 export async function deleteAll(kv: KvClient, prefix: string, isOwn?: (key: string) => boolean): Promise<void> {
-  // The application may pass its own wrapper, or a client of an earlier release.
-  if (!isOwn && "deletePrefix" in (kv as object)) return void (await kv.deletePrefix(prefix));
+  if (!isOwn) return void (await kv.deletePrefix(prefix));
   let cursor: string | undefined;
   do {
     const page = await kv.scanPage({ prefix, cursor, pageKeys: 1_000 });
-    await Promise.all(page.keys.filter(isOwn ?? (() => true)).map((key) => kv.delete(key, { found: false })));
+    await Promise.all(page.keys.filter(isOwn).map((key) => kv.delete(key, { found: false })));
     ({ cursor } = page);
   } while (cursor !== undefined);
 }

@@ -247,7 +247,7 @@ describe("with clusters", () => {
     for (const each of [operator, session]) await each.call({ op: "removeapp", app: "shop" });
     for (const cluster of [first, second])
       expect((await restoreInto(cluster, ["--at", "now"])).errors).toContain("this cluster has removed them");
-    // The shell of an older release asks for it.
+    // The leader refuses it, too.
     await expect(session.call({ op: "importapps", applications })).rejects.toMatchObject({ code: "APP_EXISTS" });
     expect([await appleWith(first, token), await appleWith(second, token)]).toEqual(["UNAUTHORIZED", "UNAUTHORIZED"]);
   });

@@ -355,7 +355,7 @@ test("a range of a scan that cannot be decoded gets 400, and its neighbours in U
   }
 });
 
-test("a cursor can be pasted into a URL, and that of an earlier release stays valid", async () => {
+test("a cursor can be pasted into a URL, and the leader's own form is valid, too", async () => {
   const keys = ["#", "%41", "&limit=9", "+", "/ ?", "é😀"].map((end) => `pasted~${end}`);
   for (const key of keys) await api.put(`/keys/${encodeURIComponent(key)}`, { value: "" });
   const found: unknown[] = [];

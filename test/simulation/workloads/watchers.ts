@@ -2,7 +2,7 @@
 // state of every key, and its state at each cursor must be a consistent snapshot. watched-copy.ts
 // checks what arrives on the way.
 //
-// A `SingleWatcher` has a connection for one watch, like a follower or an older client. A
+// A `SingleWatcher` has a connection for one watch, like a follower or a REST client. A
 // `SharedWatcher` has many on one, and pauses, ends and resumes them at random.
 import { ONE_OFF_FOLLOWER } from "../../../shared/protocol/client-messages.ts";
 import type { Connection, Message } from "../world/network.ts";
