@@ -47,18 +47,15 @@ test("the slot table is standard base64", () => {
 test("malformed text and states of newer programs are refused", () => {
   expect(() => decodeState("{")).toThrow(KvError);
   expect(() => decodeState('{"format":2}')).toThrow(/no slot table/);
-  expect(() => decodeState(encodeState(stateOf(1)).replace('"format":2', '"format":7'))).toThrow(
+  expect(() => decodeState(encodeState(stateOf(1)).replace('"format":6', '"format":7'))).toThrow(
     /upgrade this program/,
   );
 });
 
-test("programs without zones or partition keys refuse a state with them", () => {
-  const formatOf = (state: ClusterState) => JSON.parse(encodeState(state)).format;
-  const state = stateOf(1);
-  expect(formatOf(state)).toBe(2);
-  expect(formatOf({ ...state, purged: [1, 1] })).toBe(4);
-  expect(formatOf({ ...state, members: members.map((member) => ({ ...member, zone: "eu-1a" })) })).toBe(5);
-  expect(formatOf({ ...state, seed: 2 ** 32 + 7 })).toBe(5);
+test.each([2, 4, 5, 6])("a state of format %i without sorted keys is written as 6, and keeps its seed", (format) => {
+  const text = encodeState({ ...stateOf(1), seed: 7 });
+  const stored = decodeState(JSON.stringify({ ...JSON.parse(text), format }));
+  expect(JSON.parse(encodeState(stored))).toEqual({ ...JSON.parse(text), format: 6, seed: 7 });
 });
 
 test("a placement that many slots share is stored once", () => {
