@@ -11,8 +11,8 @@
 // it. Each process writes its record before it reads the others, so of two that overlap, at least
 // one gives way.
 //
-// Release 0.6.0 has to understand that name, so the machine is in a second one. It is only written
-// on a file system that may or may not be local, such as FUSE:
+// Every release reads that name, so the machine is in a second one. It is only written on a
+// file system that may or may not be local, such as FUSE:
 //
 //   lock-boot-8c1d02e7b6a4-5e90f3a1c2d8.sock    hash of boot, hash of `placeOf` and the hash above
 //

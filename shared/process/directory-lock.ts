@@ -11,8 +11,8 @@
 //
 // A dead or missing socket does not always prove that the directory is free, so the winner also
 // needs the kernel's lock (kernel-lock.ts). macOS refuses connections to a suspended process once
-// its backlog is full, a user may delete the file, and earlier releases make no claims. Windows has
-// no such sockets, and uses only the kernel's lock.
+// its backlog is full, and a user may delete the file. Windows has no such sockets, and uses only
+// the kernel's lock.
 
 import { randomBytes, randomInt } from "node:crypto";
 import { readdirSync } from "node:fs";

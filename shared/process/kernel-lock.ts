@@ -1,7 +1,7 @@
 // The lock on a directory that each kernel offers to Node.js. It ends with its process or thread.
 //
-//   Windows      a named pipe, and a file that is opened without sharing. Earlier releases and other
-//                machines only see the file, but Bun and Deno drop its flag
+//   Windows      a named pipe, and a file that is opened without sharing. Other machines
+//                only see the file, but Bun and Deno drop its flag
 //   macOS, BSD   `flock` on the directory, which `open` takes with O_EXLOCK
 //   Linux        a socket in the abstract namespace. Other network namespaces do not see it
 //
@@ -63,7 +63,7 @@ export async function kernelHolder(directory: string): Promise<string | undefine
   return held ? undefined : "";
 }
 
-/** Earlier releases use this name too. */
+/** The previous release uses this name too. */
 function abstractPath(directory: string): string {
   const { dev, ino } = statSync(directory, { bigint: true });
   return `\0holdfast-${dev}-${ino}`;

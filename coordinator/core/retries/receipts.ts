@@ -14,7 +14,7 @@ import type { ReceiptsResult, WriteOp } from "../../../shared/protocol/node-mess
 
 /** ASCII without spaces. Any other id is left empty in a receipt. */
 const PLAIN_ID = /^[!-\u007f]*$/;
-/** `#`: numbered in call order. `!`: it needs no order. `:`: an older client, whose order is unknown. */
+/** `#`: numbered in call order. `!`: it needs no order. `:`: its order is unknown, as in the shell. */
 const NUMBERED_ID = /^([!-\u007f]+)([#!:])(\d{1,15})$/;
 const OPERATION_FIELDS = 4;
 

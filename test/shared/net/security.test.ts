@@ -204,7 +204,7 @@ function refusalOf(action: () => unknown): string {
   throw new Error("it was not refused");
 }
 
-test("a token counts with the line break of its file, which a password or an old client may still have", () => {
+test("a token counts with the line break of its file, which a password may still have", () => {
   const keys = new TokenSet({ admin: parseTokens("0123456789abcdef\r\n", "file"), read: [] });
   for (const end of ["", "\n", "\r\n", "\r"]) expect(keys.roleOf(`0123456789abcdef${end}`)).toBe("admin");
   for (const end of [" ", "\n\n", "x"]) expect(keys.roleOf(`0123456789abcdef${end}`)).toBeUndefined();

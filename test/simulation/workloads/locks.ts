@@ -47,7 +47,7 @@ export class Locks implements Application {
       };
       const options = { ttlMs: pick(random, TTLS_MS), waitMs: WAIT_MS };
       try {
-        // Clients of earlier releases do not queue.
+        // Some do not queue: a lock is safe without that.
         const lock = await (number % 4 === 0
           ? acquire(store, async () => undefined, KEY, options)
           : waiters.acquire(store, KEY, KEY, options));
