@@ -7,7 +7,7 @@ import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { startProgram } from "../../support/processes/node-process.ts";
 import { buildRelease, hasReleases, PREVIOUS_RELEASE } from "../../support/processes/release.ts";
 
-const OLD = "0.10.0";
+const OLD = "0.11.0";
 const NEW = ownVersion();
 
 afterEach(() => closeEverything());

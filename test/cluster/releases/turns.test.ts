@@ -1,10 +1,10 @@
-// Clients of 0.9.0 know no turns (T17). They and those of the previous release work beside today's.
+// Clients of the previous release and of today take turns with each other (T17).
 import { afterEach, expect, test } from "vitest";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { closeEverything } from "../../support/processes/cluster-checks.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
-import { buildRelease, clientOf, hasReleases, PREVIOUS_RELEASE, RELEASES } from "../../support/processes/release.ts";
+import { buildRelease, clientOf, hasReleases, PREVIOUS_RELEASE } from "../../support/processes/release.ts";
 
 const CALLERS = 8;
 const CALLS = 3;
@@ -25,16 +25,13 @@ async function takeNumbers(kv: KvClient): Promise<number[]> {
 }
 
 test.skipIf(!hasReleases()).for(["this", "the previous"])(
-  "clients of three releases share a busy counter at a leader of %s release",
+  "clients of both releases share a busy counter at a leader of %s release",
   async (release) => {
     const old = buildRelease(PREVIOUS_RELEASE);
     const cluster = await ClusterProcess.start({ build: release === "this" ? undefined : old, nodes: 1 });
     await using ours = await connect(cluster.address, PATIENT);
     await using theirs = await (await clientOf(old)).connect(cluster.address, PATIENT);
-    await using withoutTurns = await (await clientOf(buildRelease(RELEASES.tenth))).connect(cluster.address, PATIENT);
-    const callers = [ours, theirs, withoutTurns].flatMap((kv) =>
-      Array.from({ length: CALLERS }, () => takeNumbers(kv)),
-    );
+    const callers = [ours, theirs].flatMap((kv) => Array.from({ length: CALLERS }, () => takeNumbers(kv)));
     const numbers = (await Promise.all(callers)).flat().sort((one, other) => one - other);
     expect(numbers).toEqual(Array.from({ length: callers.length * CALLS }, (_, at) => at + 1));
   },

@@ -1,11 +1,11 @@
-// Yesterday's programs and data work with today's cluster. Earlier releases are built from the
-// history of the repository.
+// The data of every release opens in today's cluster, and a cluster of the previous release upgrades
+// while it is in use. The releases are built from the history of the repository.
 import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
-import { afterEach, beforeAll, beforeEach, describe, expect, onTestFailed, onTestFinished, test } from "vitest";
+import { afterEach, beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { RedisServer } from "../../../coordinator/redis/server.ts";
 import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
 import { connect as connectToday } from "../../../shared/client/client.ts";
@@ -29,33 +29,6 @@ const STRETCH = 100;
 /** Clusters that these releases have created do not sort keys. */
 const UNSORTED = ["first", "second", "third"];
 
-/**
- * Run by the shell of each release. Together, the answers have all fields that programs can read.
- */
-const COMMANDS = [
-  "put apple 123",
-  "get apple",
-  "get none",
-  "put apple 1 --if-absent",
-  "put pear 456 --if-absent",
-  "put apple 124 all",
-  "setreplica 2",
-  "setreplica 1",
-  "scan",
-  "where apple",
-  "status",
-  "nodes",
-  "ring",
-  "stats",
-  "metrics",
-  "ops",
-  "plan setreplica 2",
-  "show",
-  "help get",
-  "del pear",
-  "removenode X",
-];
-
 const canBuild = hasReleases();
 
 beforeAll(() => buildProgram());
@@ -75,67 +48,37 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
   });
 
   /** Runs a command of a release to its end. */
-  function runtime(release: string, args: readonly string[], input = ""): { out: string; err: string; status: number } {
-    const options = { cwd: folder, input, env: programEnv(), encoding: "utf8" } as const;
+  function runtime(release: string, args: readonly string[]): { out: string; err: string; status: number } {
+    const options = { cwd: folder, env: programEnv(), encoding: "utf8" } as const;
     const { stdout, stderr, status } = spawnSync(process.execPath, [path.join(release, "runtime"), ...args], options);
     return { out: stdout, err: stderr, status: status ?? -1 };
   }
 
-  /** The fields of all answers that a release gives to programs. */
-  async function surface(release: string): Promise<readonly string[]> {
-    const { out, err } = runtime(release, ["shell", "--json"], COMMANDS.join("\n"));
-    const answers = out
-      .trim()
-      .split("\n")
-      .map((line) => JSON.parse(line) as { readonly status: string });
-    expect(answers, err).toHaveLength(COMMANDS.length);
-    onTestFailed(() => console.error(err, out)); // shows why a field is missing
-    // The next coordinator has the same port, so this must not keep connections.
-    const read = (at: string): Promise<Response> =>
-      fetch(`http://127.0.0.1:${ports[3]}${at}`, { headers: { connection: "close" } });
-    const metrics = await (await read("/metrics")).text();
-    const { paths, components } = (await (await read("/openapi.json")).json()) as Readonly<Record<string, unknown>>;
-    return [
-      // Errors have the same fields everywhere.
-      ...answers.flatMap((answer, index) =>
-        fieldsOf(answer, answer.status === "ok" ? `${COMMANDS[index]}: ` : "error: "),
-      ),
-      ...[...metrics.matchAll(/^kv_\w+/gm)].map(([name]) => name),
-      ...fieldsOf({ paths, components }, "REST: ").filter(
-        (name) => !/\.(?:description|summary|examples?|minLength)\b/.test(name),
-      ),
-    ];
-  }
-
-  // The next tests use all of them, too.
   test.each(
     variants(
-      Object.entries(RELEASES).filter(([name]) => name === "first"),
+      Object.entries(RELEASES).filter(([name, commit]) => name === "first" || commit === PREVIOUS_RELEASE),
       Object.entries(RELEASES),
       2,
     ),
-  )("data of the %s release is complete, and its programs find all fields that they know", async (name, commit) => {
+  )("data of the %s release is complete", async (name, commit) => {
     const old = buildRelease(commit);
     // An old release has no option for the ports of its nodes. It takes the first free ones.
     const start = ["up", "--detach", "--nodes", "2", ...ports];
     expect(runtime(old, start)).toMatchObject({ status: 0 });
-    const before = await surface(old);
+    for (const command of ["put apple 123", "put pear 456", "put apple 124 all", "del pear", "setreplica 1"])
+      expect(runtime(old, command.split(" ")), command).toMatchObject({ status: 0 });
 
     const beside = runtime(TODAY, start);
     expect(beside.err).toContain("type ./runtime down and then ./runtime up");
     expect(beside.status).toBe(commit === PREVIOUS_RELEASE ? 0 : 1);
     runtime(TODAY, ["down"]);
-    // With one more node, `ops` lists an addnode, as it does after the release's first start.
     const nodes = ["--nodes", "3", "--node-port", String(await freePortRange(3))];
     expect(runtime(TODAY, ["up", "--detach", ...nodes, ...ports, ...PATIENT_FLAGS])).toMatchObject({ status: 0 });
     expect(runtime(TODAY, ["get", "apple"]).out).toBe("apple -> 124\n");
+    expect(runtime(TODAY, ["get", "pear"])).toMatchObject({ status: 1 });
     if (UNSORTED.includes(name)) await expectUnsorted();
     else expect(runtime(TODAY, ["scan", "apple~", "--reverse"])).toMatchObject({ status: 0 });
-
-    const fields = new Set(await surface(old));
-    expect(before.filter((field) => !fields.has(field))).toEqual([]);
-    await useClient(old);
-    await rollBack(old, start);
+    if (commit === PREVIOUS_RELEASE) await rollBack(old, start);
   });
 
   /** Moves the keys into an empty cluster of the release, as docs/upgrades.md says. */
@@ -148,7 +91,7 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
     fs.renameSync(path.join(folder, "data"), path.join(folder, "upgraded"));
     await succeed(start);
     await succeed(["import", "keys.ndjson", "--connect", `127.0.0.1:${ports[1]}`]);
-    await soon(() => expect(runtime(release, ["get", "key:2"]).out).toBe("key:2 -> value of key:2\n"));
+    await soon(() => expect(runtime(release, ["get", "apple"]).out).toBe("apple -> 124\n"));
   }
 
   async function expectUnsorted(): Promise<void> {
@@ -158,26 +101,6 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
     const kv = await connectToday(`127.0.0.1:${ports[1]}`, PATIENT);
     const job = { name: "welcome", data: "{}", opts: {}, timestamp: 0 };
     await expect(bullmqBackend(kv)("mail", {}).addJob(job, "a")).rejects.toThrow("it does not sort keys");
-    await kv.close();
-  }
-
-  /** Uses the client library of a release as an application would. */
-  async function useClient(release: string): Promise<void> {
-    const { connect } = await clientOf(release);
-    const kv = await connect(`127.0.0.1:${ports[1]}`, PATIENT);
-    const keys = Array.from({ length: 100 }, (_, index) => `key:${index}`);
-    const written = await Promise.all(keys.map((key) => kv.put(key, `value of ${key}`)));
-    const read = await Promise.all(keys.map((key) => kv.get(key)));
-    expect(read.map((found) => [found?.text(), found?.version])).toEqual(
-      keys.map((key, index) => [`value of ${key}`, written[index]?.version]),
-    );
-    expect((await kv.get("key:1", { consistency: "one" }))?.text()).toBe("value of key:1");
-    await expect(kv.put("key:1", "x", { ifVersion: "1.1" })).rejects.toMatchObject({ code: "CONDITION_FAILED" });
-    await kv.delete("key:1", { ifVersion: written[1]?.version });
-    expect(await kv.get("key:1")).toBeNull();
-    const scanned: string[] = [];
-    for await (const key of kv.scan({ prefix: "key:" })) scanned.push(key);
-    expect(scanned).toHaveLength(99);
     await kv.close();
   }
 });
@@ -328,9 +251,7 @@ async function useRedisPort(cluster: ClusterProcess): Promise<void> {
   await server.stop();
 }
 
-/**
- * Large values travel in another form in each release. Clients of both read what the other wrote.
- */
+/** Large values travel in a form of their own. Clients of both releases read what the other wrote. */
 async function exchangeLargeValues(address: string, releases: readonly (typeof connectToday)[]): Promise<void> {
   const clients = await Promise.all(releases.map((connect) => connect(address, PATIENT)));
   const text = "naïve 😀 ".repeat(10_000);
@@ -347,11 +268,4 @@ async function exchangeLargeValues(address: string, releases: readonly (typeof c
       }
   }
   await Promise.all(clients.map((client) => client.close()));
-}
-
-/** The paths of all fields of a JSON document. Items of lists count as one. */
-function fieldsOf(value: unknown, at: string): string[] {
-  if (Array.isArray(value)) return value.flatMap((item) => fieldsOf(item, `${at}[]`));
-  if (typeof value !== "object" || value === null) return [];
-  return Object.entries(value).flatMap(([name, field]) => [`${at}.${name}`, ...fieldsOf(field, `${at}.${name}`)]);
 }

@@ -15,7 +15,7 @@ import { LOCK_FILE, lockDirectory, lockHolder } from "../../../shared/process/di
 import { WINDOWS_FILE } from "../../../shared/process/kernel-lock.ts";
 import { LONG, longTest } from "../../support/long.ts";
 import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
-import { buildRelease, hasReleases, RELEASES } from "../../support/processes/release.ts";
+import { buildRelease, hasReleases, PREVIOUS_RELEASE } from "../../support/processes/release.ts";
 
 const ROOT = path.join(import.meta.dirname, "../../..");
 const UNIX = ["Linux", "containers", "macOS", "macOS without flock"] as const;
@@ -233,10 +233,10 @@ test("a worker thread locks a long path, and leaves no file when it ends", async
   await (await lockDirectory(directory)).release();
 });
 
-describe.skipIf(!hasReleases())(`beside release ${RELEASES.fifth}`, () => {
+describe.skipIf(!hasReleases())("beside the previous release", () => {
   test.each(UNIX)("%s: each excludes the other, and takes over after a kill", async (system) => {
     const directory = directoryOf("data");
-    const builds = [buildRelease(RELEASES.fifth), ROOT];
+    const builds = [buildRelease(PREVIOUS_RELEASE), ROOT];
     let holder = new Contender(system);
     await holder.ask("lock", directory);
     for (const build of builds) {
@@ -250,7 +250,7 @@ describe.skipIf(!hasReleases())(`beside release ${RELEASES.fifth}`, () => {
 
   test("Linux: exactly one process wins a takeover", async () => {
     const directory = directoryOf("data");
-    const old = buildRelease(RELEASES.fifth);
+    const old = buildRelease(PREVIOUS_RELEASE);
     const all = [old, ROOT, ROOT].map((build) => new Contender("Linux", build));
     await race(all, directory, () => leaveDeadSocket(directory));
   });

@@ -1,19 +1,18 @@
-// Operators chose their tokens and Redis users before applications existed. Those that begin like
-// an application's token remain theirs.
+// An operator's token or Redis user that begins like an application's token is still the operator's.
 import fs from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
-import { open } from "../../../coordinator/embedded/embedded.ts";
-import { startCluster } from "../../support/test-cluster.ts";
-import { connect } from "../../../shared/client/client.ts";
-import { NO_SECURITY } from "../../../shared/net/security.ts";
-import { servePort } from "../../coordinator/redis/apps/shared-port.ts";
-import { ask } from "../../coordinator/redis/talk.ts";
-import { PATIENT, PATIENT_FLAGS } from "../../support/patient.ts";
-import { soon } from "../../support/polling.ts";
-import { freePort } from "../../support/ports.ts";
-import { startProgram } from "../../support/processes/node-process.ts";
-import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
+import { open } from "../../coordinator/embedded/embedded.ts";
+import { startCluster } from "../support/test-cluster.ts";
+import { connect } from "../../shared/client/client.ts";
+import { NO_SECURITY } from "../../shared/net/security.ts";
+import { servePort } from "../coordinator/redis/apps/shared-port.ts";
+import { ask } from "../coordinator/redis/talk.ts";
+import { PATIENT, PATIENT_FLAGS } from "../support/patient.ts";
+import { soon } from "../support/polling.ts";
+import { freePort } from "../support/ports.ts";
+import { startProgram } from "../support/processes/node-process.ts";
+import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
 
 const DIGITS = "0123456789abcdef";
 const UNLIKE = ["holdfast-app-production-1", `holdfast-app-${DIGITS.repeat(4)}`];
