@@ -4,6 +4,7 @@ import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { afterEach, beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { RedisServer } from "../../../coordinator/redis/server.ts";
@@ -20,12 +21,21 @@ import { closeEverything, expectFilled, expectKept, fill, loadOn } from "../../s
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import type { Load } from "../../support/load/load.ts";
 import { longTest, variants } from "../../support/long.ts";
-import { buildProgram, programEnv } from "../../support/processes/node-process.ts";
+import {
+  buildProgram,
+  killProcess,
+  type NodeProcess,
+  programEnv,
+  startProgram,
+} from "../../support/processes/node-process.ts";
+import { toArray } from "../../support/to-array.ts";
 import { buildRelease, clientOf, hasReleases, PREVIOUS_RELEASE, RELEASES } from "../../support/processes/release.ts";
 
 const TODAY = fileURLToPath(new URL("../../../", import.meta.url));
 /** Acknowledged operations between two steps of an upgrade. */
 const STRETCH = 100;
+/** Between two requests at the Redis port. */
+const THINK_MS = 10;
 /** Clusters that these releases have created do not sort keys. */
 const UNSORTED = ["first", "second", "third"];
 
@@ -105,9 +115,15 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
   }
 });
 
-test.skipIf(!canBuild)("a rolling upgrade from the previous release fails no request of any client", async () => {
+test.skipIf(!canBuild)("a rolling upgrade fails no request, and leaves a follower's backup exact", async () => {
   const cluster = await ClusterProcess.start({ build: buildRelease(PREVIOUS_RELEASE), coordinators: 2 });
-  const { step, end } = await useWithBothLibraries(cluster);
+  const follower = startPrevious(cluster, "follow", "backup");
+  const redis = await countAtPreviousRedisPort(cluster);
+  const libraries = await useWithBothLibraries(cluster);
+  const step = async (): Promise<void> => {
+    await Promise.all([libraries.step(), redis.step()]);
+  };
+  await soon(() => expect(follower.said()).toContain("the copy is whole"));
   await step();
   await useRedisPort(cluster);
 
@@ -119,7 +135,9 @@ test.skipIf(!canBuild)("a rolling upgrade from the previous release fails no req
     await step();
   }
   await restartCoordinators(cluster, step);
-  await end();
+  await redis.end();
+  await libraries.end();
+  await expectExactBackup(cluster, follower);
 });
 
 longTest("a rolling upgrade during a move fails no request, and the new leader finishes the move", async ({ skip }) => {
@@ -215,6 +233,60 @@ async function useWithBothLibraries(cluster: ClusterProcess): Promise<Record<"st
     for (const load of loads) await expectNoneFailed(load);
   };
   return { step, end };
+}
+
+/** Starts a command of the previous release that uses the cluster until the test ends. */
+function startPrevious(cluster: ClusterProcess, ...words: string[]): NodeProcess {
+  const args = [...words, "--connect", cluster.addresses.join()];
+  const started = startProgram("runtime", args, cluster.folder, [], buildRelease(PREVIOUS_RELEASE));
+  onTestFinished(async () => void (await killProcess(started, "SIGKILL")));
+  return started;
+}
+
+/** Increments a key until `end`. An error, a lost increment or a repeated one breaks the sequence. */
+async function countAtPreviousRedisPort(cluster: ClusterProcess): Promise<Record<"step" | "end", () => Promise<void>>> {
+  const port = await freePort();
+  await startPrevious(cluster, "redis", "--port", String(port), "--no-http").ready;
+  const replies: unknown[] = [];
+  const stopping = new AbortController();
+  const counting = (async () => {
+    for (; !stopping.signal.aborted; await sleep(THINK_MS))
+      replies.push(...(await ask(port, "INCR visits").catch((error: unknown) => [error])));
+  })();
+  const stop = async (): Promise<void> => {
+    stopping.abort();
+    await counting;
+  };
+  onTestFinished(stop);
+  const step = async (): Promise<void> => {
+    const before = replies.length;
+    await until("further replies of the Redis port", () => replies.length > before + 10);
+  };
+  const end = async (): Promise<void> => {
+    await stop();
+    expect(replies).toEqual(replies.map((_, at) => at + 1));
+  };
+  return { step, end };
+}
+
+/** Restores the follower's backup into a new cluster, and compares the two. */
+async function expectExactBackup(cluster: ClusterProcess, follower: NodeProcess): Promise<void> {
+  await soon(async () => expect((await cluster.call({ op: "status" })).followers).toMatchObject([{ behindMs: 0 }]));
+  expect(await killProcess(follower, "SIGTERM")).toMatchObject({ code: 0 });
+  const copy = await ClusterProcess.start({ nodes: 1 });
+  const restore = ["restore", "backup", "--at", "now", "--connect", copy.address];
+  const { code, stderr } = await startProgram("runtime", restore, cluster.folder).ended;
+  expect(code, stderr).toBe(0);
+  const original = await contentsOf(cluster);
+  expect(original.size).toBeGreaterThan(STRETCH);
+  expect(await contentsOf(copy)).toEqual(original);
+}
+
+async function contentsOf({ addresses }: ClusterProcess): Promise<Map<string, string>> {
+  await using kv = await connectToday(addresses, PATIENT);
+  const keys = await toArray(kv.scan());
+  const entries = await Promise.all(keys.map((key) => kv.get(key)));
+  return new Map(keys.map((key, at) => [key, Buffer.from(entries[at]?.bytes ?? []).toString("base64")]));
 }
 
 async function untilCaughtUp(cluster: ClusterProcess): Promise<void> {
