@@ -1,4 +1,4 @@
-// The text and the data of errors: what released programs match, and how keys appear in them.
+// The text and the data of errors: what programs decide by, and how keys appear in them.
 import { isNotConnectionError } from "bullmq";
 import { once } from "node:events";
 import net from "node:net";
@@ -46,16 +46,14 @@ const asAdmin = (request: Line): Line[] => [
 ];
 const commitOf = (change: Line): Line => ({ op: "atomic", checks: [], changes: [change] });
 
-describe("released programs find the texts that they match", () => {
+describe("an error", () => {
   test.each([
-    // The client library of 0.6.0 stops searching for the leader.
-    ["no-token", /^this cluster requires a token/, [HELLO]],
-    ["wrong-token", /^the token does not belong to this cluster/, [{ ...HELLO, token: `not-${ADMIN}` }]],
-    // Redis ports up to 0.6.0 choose the reply of INCR.
-    ["overflow", /would leave the range/, asAdmin({ op: "increment", key: "max" })],
-    ["overflow", /would leave the range/, asAdmin(commitOf({ op: "increment", key: "max" }))],
-  ])("%s is also the reason", async (reason, text, requests) => {
-    expect(await answerTo(...requests)).toMatchObject({ reason, message: expect.stringMatching(text) as string });
+    ["no-token", [HELLO]],
+    ["wrong-token", [{ ...HELLO, token: `not-${ADMIN}` }]],
+    ["overflow", asAdmin({ op: "increment", key: "max" })],
+    ["overflow", asAdmin(commitOf({ op: "increment", key: "max" }))],
+  ])("has the reason %s", async (reason, requests) => {
+    expect(await answerTo(...requests)).toMatchObject({ reason });
   });
 
   test.each<Line>([
@@ -65,15 +63,11 @@ describe("released programs find the texts that they match", () => {
     { op: "expire", key: "absent", ttlMs: 1_000 },
     commitOf({ op: "increment", key: "absent", max: "0" }),
     { ...commitOf({ op: "delete", key: "other" }), checks: [{ key: "text", version: null }] },
-  ])("the key is in double quotes, where they remove its prefix: %j", async (request) => {
+  ])("has the key in double quotes, where a client removes its prefix: %j", async (request) => {
     expect((await answerTo(...asAdmin(request)))["message"]).toMatch(/^[^"]*"(?:text|absent)"/);
   });
 
-  test("the shell of 0.4.0 recognizes an unknown operation", async () => {
-    expect((await answerTo(...asAdmin({ op: "nothing" })))["message"]).toMatch(/^op: unknown operation/);
-  });
-
-  test("BullMQ recognizes an outage, also after it was thrown again", async () => {
+  test("is an outage for BullMQ, also after it was thrown again", async () => {
     const cause = new KvError("NO_LEADER", "no leader");
     const thrown = await Promise.reject(cause)
       .catch(rethrow)

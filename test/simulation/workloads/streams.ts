@@ -1,14 +1,13 @@
 // Clients that add to two streams, and read both (S1 to S4). Checks that there is one order without
 // gaps, that every confirmed message is in it once and no failed one, and that readers catch up.
-//
-// cluster/releases/stream-writers.test.ts also runs it, with the client libraries of old releases.
 import type { KvClient } from "../../../shared/client/client.ts";
 import { headKey, messageKey } from "../../../shared/model/stream.ts";
 import { CLIENT_INTERNALS } from "../../../shared/client/requests/client-internals.ts";
 import { isFinal } from "../../../shared/client/requests/retries/retry-transient.ts";
 import { KvError } from "../../../shared/errors.ts";
-import { type Application, sleep } from "./application.ts";
+import { type Application, type ApplicationContext, sleep } from "./application.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
+import type { World } from "../world/world.ts";
 
 const STREAMS = ["chat", "orders"] as const;
 /** Each atomic commit adds one to it, and a message to both streams. */
@@ -19,12 +18,6 @@ const CATCHES_UP = 0.3;
 const POLL_MS = 50;
 
 type Name = (typeof STREAMS)[number];
-
-/** The part of the simulator's world that a test on the real clock has, too. */
-interface Surroundings {
-  readonly timers: { readonly now: number };
-  trace(text: string): void;
-}
 
 interface Sent {
   readonly client: number;
@@ -38,13 +31,13 @@ interface Sent {
 export class StreamUsers implements Application {
   readonly keys = [COUNTER, ...STREAMS.flatMap((name) => [headKey(name), ...messageKeys(name)])];
   violation: string | undefined;
-  readonly #world: Surroundings;
+  readonly #world: World;
   /** By the text of the message. */
   readonly #sent = new Map<string, Sent>();
   readonly #confirmed = { chat: 0, orders: 0 };
   readonly #received: { readonly name: Name; readonly id: number; readonly text: unknown }[] = [];
 
-  constructor({ world }: { readonly world: Surroundings }) {
+  constructor({ world }: ApplicationContext) {
     this.#world = world;
   }
 
