@@ -90,8 +90,8 @@ describe("one cluster", () => {
     await expectApple();
   });
 
-  longTest("old-releases.md: the keys move to another cluster, and collections are converted", async () => {
-    const [save = "", load = "", list, convert] = terminal.commandsOf("docs/old-releases.md", 4);
+  longTest("CHANGELOG.md: the keys move to another cluster, and collections are converted", async () => {
+    const [save = "", load = "", list, convert] = terminal.commandsOf("CHANGELOG.md", 4);
     await terminal.shell(`${save}\nholdfast del apple\n${load}`.replaceAll(/(?:old|new)-host/g, "127.0.0.1"));
     await expectApple();
 
