@@ -1,29 +1,13 @@
 // Follows the README of docs/examples/conduit: a copy of it, with the packed package installed.
-import { execFile } from "node:child_process";
 import fs from "node:fs";
-import os from "node:os";
 import path from "node:path";
-import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { buildProgram, programEnv } from "../support/processes/node-process.ts";
+import { installConduit, run } from "./conduit.ts";
 import { ROOT } from "./terminal.ts";
 
 let copy = "";
 
-async function run(cwd: string, command: string, ...args: string[]): Promise<string> {
-  const { stdout, stderr } = await promisify(execFile)(command, args, { cwd, env: programEnv() }).catch(
-    (error: Error & { stdout: string }) => expect.fail(`${error.message}${error.stdout}`),
-  );
-  return stdout + stderr;
-}
-
-beforeAll(async () => {
-  buildProgram();
-  copy = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-conduit-"));
-  fs.cpSync(path.join(ROOT, "docs", "examples", "conduit"), copy, { recursive: true });
-  await run(ROOT, "npm", "pack", "--ignore-scripts", "--pack-destination", copy);
-  await run(copy, "npm", "install", "--prefer-offline", "--no-audit");
-}, 600_000);
+beforeAll(async () => void (copy = await installConduit(ROOT)), 600_000);
 
 afterAll(() => fs.rmSync(copy, { recursive: true, force: true }));
 

@@ -1,9 +1,4 @@
-// Runs the examples of the documentation in order, on one cluster.
-//
-// Pages are grouped into chapters, so that the compiler starts only once for each. The `sh` blocks
-// of a chapter are one script, which must not fail. `curl` fails if the answer is an error. The
-// `ts` blocks of a chapter are one program. If an example says what it prints, with `# prints …` or
-// `console.log(…); // …`, it must print exactly that.
+// Runs the examples of the documentation, as chapters.ts describes.
 //
 // Commands that keep running, or name a time or another machine, have a test for their page, here
 // or in procedures.test.ts.
@@ -14,13 +9,12 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { connect, type KvClient } from "../../shared/client/client.ts";
 import { createCollection } from "../../shared/client/collections/collection.ts";
 import { ANY } from "../shared/client/collections/users.ts";
-import { HAS_PACKAGES, PACKAGES } from "../clients/packages.ts";
-import { madePatient, PATIENT } from "../support/patient.ts";
+import { HAS_PACKAGES } from "../clients/packages.ts";
+import { PATIENT } from "../support/patient.ts";
 import { freePort } from "../support/ports.ts";
-import type { CodeBlock } from "./markdown.ts";
-import { type Example, examplesOf, programOf, ROOT, Terminal } from "./terminal.ts";
+import { blocksOf, inDocs, openWithCluster, runShell, runTypeScript } from "./chapters.ts";
+import { type Example, examplesOf, type Terminal } from "./terminal.ts";
 
-const inDocs = (...names: string[]): string[] => names.map((name) => `docs/${name}.md`);
 const CHAPTERS = {
   readme: ["README.md"],
   client: inDocs(
@@ -38,10 +32,8 @@ const CHAPTERS = {
   adapters: inDocs("schemas", "collections", "queries", "migrations", "watches", "recipes", "adapters"),
   http: inDocs("http"),
   applications: inDocs("applications"),
-  operations: inDocs("operations", "import-export", "failures", "disks", "upgrades", "old-releases"),
+  operations: inDocs("operations", "import-export", "failures", "disks", "upgrades"),
 };
-/** On these pages, each `ts` block continues the one before. */
-const CONTINUOUS = ["README.md", "docs/collections.md", "docs/queries.md"];
 /** `console` and `text` show what cannot run here, such as Docker; `json` shows answers. */
 const LANGUAGES = ["sh", "ts", "console", "text", "json"];
 const has = (tool: string): boolean => spawnSync(tool, ["--version"]).error === undefined;
@@ -51,33 +43,23 @@ let terminal: Terminal;
 let folder = "";
 
 beforeAll(async () => {
-  terminal = await Terminal.open({ redis: true });
+  terminal = await openWithCluster();
   ({ folder } = terminal);
-  terminal.writeCommand("bin/redis-cli", `PATH=\${PATH#*:} exec redis-cli -e -p ${terminal.withOwnPorts("6379")} "$@"`);
-  fs.writeFileSync(path.join(folder, "photo.png"), Buffer.from([137, 80, 78, 71, 0, 255]));
-  fs.writeFileSync(path.join(folder, ".curlrc"), "silent\nshow-error\nfail-with-body\n");
-  // The state after the README's session, which first-steps.test.ts runs.
-  await terminal.shell("./runtime up --detach; ./runtime put apple 123");
 });
 
 afterAll(() => terminal[Symbol.asyncDispose]());
 
 function chapters(): { readonly chapter: string; readonly blocks: readonly Example[] }[] {
-  return Object.entries(CHAPTERS).map(([chapter, pages]) => ({ chapter, blocks: pages.flatMap(blocksOf) }));
+  return Object.entries(CHAPTERS).map(([chapter, pages]) => ({
+    chapter,
+    blocks: pages.flatMap((page) => blocksOf(page)),
+  }));
 }
-
-function blocksOf(page: string): Example[] {
-  const blocks = examplesOf(page);
-  return CONTINUOUS.includes(page) ? [...blocks.filter(({ language }) => language !== "ts"), programOf(page)] : blocks;
-}
-
-/** The cluster of the examples has ./data. */
-const withOwnStore = (text: string): string => text.replaceAll('open("./data"', 'open("./store"');
 
 test.for(chapters())("the $chapter examples work, and print what they say", async ({ chapter, blocks }, { skip }) => {
-  await runShell(blocks);
+  await runShell(terminal, blocks);
   if (["readme", "adapters"].includes(chapter) && !HAS_PACKAGES) skip("test/clients/install brings the packages");
-  await runTypeScript(path.join(folder, chapter), blocks);
+  await runTypeScript(terminal, chapter, blocks);
 });
 
 test.skipIf(!has("jq"))("the backup commands verify a backup, go back in time and undo a delete", async () => {
@@ -166,7 +148,7 @@ test.skipIf(!HAS_REDIS)("redis-cli publishes to a subscriber, and runs a script"
 });
 
 test.skipIf(!HAS_REDIS)("the last example writes through the Redis port, and stops the cluster", async () => {
-  await runShell(examplesOf("docs/redis.md"));
+  await runShell(terminal, examplesOf("docs/redis.md"));
   await expect(terminal.shell("holdfast status")).rejects.toThrow(/holdfast status/);
 });
 
@@ -177,56 +159,4 @@ test("every code block says whether it can run", () => {
 
 function connectToCluster(): Promise<KvClient> {
   return connect(`127.0.0.1:${terminal.withOwnPorts("7401")}`, PATIENT);
-}
-
-async function runShell(blocks: readonly Example[]): Promise<void> {
-  const commands = blocks.filter(({ language }) => language === "sh");
-  const script = terminal.withOwnPorts(commands.map(({ text, at }) => `at=${at}\n${text}`).join("\n"));
-  const prelude = `set -eEuo pipefail
-trap 'echo "failed in the block at $at: $BASH_COMMAND" >&2' ERR
-trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT`;
-  const printed = await terminal.run("bash", ["-c", `${prelude}\n${script}`]);
-  for (const [, claimed = ""] of script.matchAll(/# prints (.*)$/gm)) expect(printed).toContain(claimed);
-}
-
-async function runTypeScript(at: string, blocks: readonly CodeBlock[]): Promise<void> {
-  const examples = blocks
-    .filter(({ language }) => language === "ts")
-    .map(({ text }) => withOwnStore(terminal.withOwnPorts(text)));
-  if (examples.length === 0) return;
-  fs.mkdirSync(at);
-  if (HAS_PACKAGES) fs.symlinkSync(PACKAGES, path.join(at, "node_modules"));
-  examples.forEach((example, index) => fs.writeFileSync(path.join(at, `${index}.mts`), program(example)));
-  const lines = examples.map((_, index) => `await import("./${index}.mjs");`);
-  // No example may warn. A warning is a line of output that none claims.
-  lines.unshift('process.on("warning", (warning) => /holdfast: /.test(String(warning)) && console.log(warning));');
-  if (examples.some((example) => example.includes("@opentelemetry/api"))) {
-    fs.copyFileSync(path.join(ROOT, "test/docs/spans.ts"), path.join(at, "spans.mts"));
-    lines.unshift('import { expectSpan } from "./spans.mjs";');
-    lines.push('expectSpan("put");');
-  }
-  if (examples.some((example) => example.includes(".listen("))) lines.push("process.exit();"); // a server never exits
-  fs.writeFileSync(path.join(at, "all.mts"), lines.join("\n"));
-  const compilerOptions = {
-    strict: true,
-    skipLibCheck: true, // the types of unstorage need packages that are not installed
-    module: "nodenext",
-    target: "es2022",
-    lib: ["es2023", "esnext.disposable"],
-    types: ["node"],
-    typeRoots: [path.join(ROOT, "node_modules/@types")],
-  };
-  fs.writeFileSync(path.join(at, "tsconfig.json"), JSON.stringify({ compilerOptions }));
-  await terminal.run(process.execPath, [path.join(ROOT, "node_modules/typescript/bin/tsc"), "-p", at]);
-  const printed = await terminal.run(process.execPath, [path.join(at, "all.mjs")]);
-  const claimed = [...examples.join("\n").matchAll(/console\.log\(.*\); \/\/ (.*)$/gm)].map(([, text]) => text);
-  expect(printed.trimEnd().split("\n")).toEqual(claimed);
-}
-
-/** An example that does not connect for itself uses `kv`, as docs/client.md says. */
-function program(example: string): string {
-  if (/\bkv = /.test(example)) return madePatient(example);
-  const address = terminal.withOwnPorts("127.0.0.1:7401");
-  const connected = `import { connect } from "holdfast";\nconst kv = await connect("${address}", ${JSON.stringify(PATIENT)});`;
-  return `${connected}\n${example}\nawait kv.close();\n`;
 }

@@ -171,7 +171,7 @@ longTest("a store in another directory grows where it is", async () => {
 });
 
 test("the pages install the file that npm pack makes", () => {
-  const blocks = ["README.md", "docs/install.md", "docs/tutorial.md"].flatMap(examplesOf);
+  const blocks = ["README.md", "docs/install.md", "docs/tutorial.md"].flatMap((page) => examplesOf(page));
   const files = blocks.flatMap(({ text }) => text.match(/[\w.-]+\.tgz/g) ?? []);
   expect(new Set(files)).toEqual(new Set([`holdfast-${ownVersion()}.tgz`]));
 });

@@ -36,17 +36,20 @@ export interface Running extends AsyncDisposable {
   stop(signal?: NodeJS.Signals): Promise<void>;
 }
 
-/** @param link A page, or one of its sections, such as `docs/operations.md#zones`. */
-export function examplesOf(link: string): Example[] {
+/**
+ * @param link A page, or one of its sections, such as `docs/operations.md#zones`.
+ * @param root The folder with the README and `docs`.
+ */
+export function examplesOf(link: string, root = ROOT): Example[] {
   const [page = "", anchor] = link.split("#");
-  const whole = fs.readFileSync(path.join(ROOT, page), "utf8");
+  const whole = fs.readFileSync(path.join(root, page), "utf8");
   const text = anchor === undefined ? whole : sectionOf(whole, anchor);
   return codeBlocks({ path: page, text }).map((block) => ({ ...block, at: `${link}:${block.line}` }));
 }
 
 /** All `ts` blocks of a page, joined into one. */
-export function programOf(page: string): Example {
-  const blocks = examplesOf(page).filter(({ language }) => language === "ts");
+export function programOf(page: string, root = ROOT): Example {
+  const blocks = examplesOf(page, root).filter(({ language }) => language === "ts");
   return { language: "ts", text: blocks.map(({ text }) => text).join("\n"), line: 1, at: page };
 }
 

@@ -28,7 +28,7 @@ test("each everyday method has a sentence and an example", () => {
 test.skipIf(!HAS_PACKAGES)("the examples of the reference compile", async () => {
   await using terminal = await Terminal.open();
   fs.symlinkSync(path.join(PACKAGES, "zod"), path.join(terminal.folder, "node_modules/zod"));
-  const examples = FILES.flatMap(examplesOf).filter(({ language }) => language === "ts");
+  const examples = FILES.flatMap((file) => examplesOf(file)).filter(({ language }) => language === "ts");
   const users = examples.find(({ text }) => text.includes("const users = "))?.text;
   for (const { at, text } of examples) {
     const file = path.join(terminal.folder, `${path.basename(at).replace(".md:", "-")}.mts`);
