@@ -9,6 +9,7 @@ import {
 } from "../command.ts";
 import { nearest } from "../complete.ts";
 import { UsageError } from "../failure.ts";
+import { checkEncoding, ENCODING } from "../import/encoding.ts";
 import { safeKey, truncate } from "../text.ts";
 import { YES } from "./delete-prefix.ts";
 
@@ -61,7 +62,13 @@ const ACTIONS: Readonly<Record<RecordAction, ActionSpec>> = {
     ...WRITES,
   },
   export: { usage: "<file>", help: ".ndjson, .json or .csv; - is standard output", words: [1, 1], options: ["force"] },
-  import: { usage: "<file>", help: "check the whole file, and insert it", words: [1, 1], ...WRITES_FIELDS },
+  import: {
+    usage: "<file>",
+    help: "check the whole file, and insert it",
+    words: [1, 1],
+    options: [...WRITES_FIELDS.options, ENCODING.name],
+    writes: true,
+  },
 };
 
 export const RECORDS: CommandSpec = {
@@ -80,6 +87,7 @@ export const RECORDS: CommandSpec = {
     { name: "after", value: "cursor", help: "list the next page" },
     { name: "reverse", help: "list in descending order" },
     { name: "force", help: "let export replace its file" },
+    ENCODING,
     { name: "from", value: "folder", help: "the backup from which to restore" },
     { name: "at", value: "time", help: "as for restore; default: the last mark with the record" },
     { ...YES, help: "do not ask, as before a change of type or a replacement" },
@@ -97,7 +105,11 @@ export const RECORDS: CommandSpec = {
   ],
   writes: true,
   onlyReads: (args) => !ACTIONS[actionIn(args) ?? "list"].writes,
-  run: async (context, args) => await context.records(context, requestOf(args)),
+  run: async (context, args) => {
+    const request = requestOf(args);
+    await checkEncoding(args.options);
+    return await context.records(context, request);
+  },
 };
 
 function usageOf(action: RecordAction): string {

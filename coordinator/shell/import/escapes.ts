@@ -12,7 +12,7 @@ import { isObject, jsonIn } from "../../../shared/json.ts";
 import { IMPORT_LINE_BYTES_MAX } from "../../../shared/limits.ts";
 import { UsageError } from "../failure.ts";
 import { safeText } from "../text.ts";
-import type { Line } from "./decode-lines.ts";
+import type { Line } from "./lines.ts";
 
 export interface Row {
   /** In which it begins. */
@@ -64,7 +64,7 @@ function rowOf({ number, text }: Line): Row {
     if (meaning !== undefined) return meaning;
     throw new UsageError(`:${number}: ${safeText(escape)} is not a known escape`, { hint: OMIT_ESCAPES });
   };
-  // No line has a NUL (decode-lines.ts), so it can mark the tabs that separate.
+  // No line has a NUL (decode-text.ts), so it can mark the tabs that separate.
   const cells = text.replace(ESCAPE_OR_TAB, (found) => (found === "\t" ? "\0" : found)).split("\0");
   return { line: number, cells: cells.map((cell) => (cell === NULL ? null : cell.replace(ESCAPE, meaningOf))) };
 }

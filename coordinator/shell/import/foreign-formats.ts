@@ -24,8 +24,8 @@ export function entriesOfOtherStore(document: unknown): readonly Fields[] | unde
   const { header, kvs = [] } = hasField(document, "header") ? document : {};
   if (!hasField(header, "cluster_id") || !Array.isArray(kvs)) return undefined;
   return kvs.map(({ key, value = "", lease }: Fields, index) => {
-    const text = textOf({ base64: String(key) });
-    if (text === undefined) throw new UsageError(`: entry ${index + 1}: the key is not text`);
+    const text = valueIn(key);
+    if (typeof text !== "string") throw new UsageError(`: entry ${index + 1}: the key is not text`);
     return { key: text, value: valueIn(value), ...(lease !== undefined && { lease }) };
   });
 }

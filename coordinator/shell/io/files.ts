@@ -18,7 +18,7 @@ import type { OpenBackup, ShellFiles } from "../command.ts";
 import { STANDARD_OUTPUT } from "../commands/import-export.ts";
 import type { Completion } from "../complete.ts";
 import { UsageError } from "../failure.ts";
-import { SERVE_REDIS_FILE } from "../import/decode-lines.ts";
+import { SERVE_REDIS_FILE } from "../import/not-text.ts";
 import { withoutLogin } from "../text.ts";
 import { parseIsoTime, parseRestoreTime } from "./moment.ts";
 import type { ShellOptions } from "./options.ts";

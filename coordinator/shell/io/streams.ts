@@ -7,7 +7,8 @@ import { asTyped } from "../../../shared/process/command-line.ts";
 import { COMMANDS } from "../commands/catalogue.ts";
 import { type CommandSpec, usableWith } from "../command.ts";
 import { argumentHint, type AskCluster, complete } from "../complete.ts";
-import { linesOf } from "../import/decode-lines.ts";
+import { textsOf } from "../import/decode-text.ts";
+import { linesOf } from "../import/lines.ts";
 import { UsageError } from "../failure.ts";
 import { breakLines, type Style } from "../text.ts";
 import { bytesIn, completeFile } from "./files.ts";
@@ -143,7 +144,7 @@ export class ShellStreams {
 /** Reads the lines of a script lazily. */
 async function* scriptLines(input: Readable): AsyncGenerator<string, undefined> {
   try {
-    for await (const { text } of linesOf(bytesIn(input))) yield text.replace(/[\r\n]+$/, "");
+    for await (const { text } of linesOf(textsOf(bytesIn(input)))) yield text.replace(/[\r\n]+$/, "");
   } catch (error) {
     if (error instanceof UsageError) throw new UsageError(`standard input${error.message}`, error);
     throw error;

@@ -1,12 +1,14 @@
 // `records export` and `records import`.
 import fs from "node:fs";
 import path from "node:path";
+import { gzipSync } from "node:zlib";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { KvClient } from "../../../shared/client/client.ts";
 import type { Fields } from "../../../shared/json.ts";
 import { RECORDS_TITLE_ROWS_MAX } from "../../../shared/limits.ts";
 import { ANY } from "../../shared/client/collections/users.ts";
+import { CYRILLIC, SAMPLES } from "../../support/encodings.ts";
 import { LONG } from "../../support/long.ts";
 import { FakeCluster } from "../shell/fake-cluster.ts";
 import { CTRL_D, openTerminal } from "../shell/open-terminal.ts";
@@ -20,12 +22,12 @@ const NO_SCHEMA = "Note: no schema has run. To use yours, add --schema <module>#
 
 test("a spreadsheet's file loads exactly, or is refused with its row before the first write", async () => {
   await users.insert(EXAMPLE);
-  const property = fc.asyncProperty(SHEETS, async ({ records, bytes, refusal, isAmbiguous }) => {
-    const { status, errors } = await run(IMPORT, bytes);
+  const property = fc.asyncProperty(SHEETS, async ({ records, bytes, options, refusal, isAmbiguous }) => {
+    const { status, errors } = await run(`${IMPORT} ${options}`, bytes);
     const found = await stored();
     await Promise.all(records.map(({ id }) => users.delete(id)));
     const expected = refusal ?? (isAmbiguous && status !== 0 ? /row \d+: age ".*" may be/ : undefined);
-    expect(errors).toMatch(expected ?? /^(?:Note: .*\n|Warning: .* Windows-1252.*\n)*$/);
+    expect(errors).toMatch(expected ?? /^(?:Note: .*\n)*$/);
     expect([status, found]).toEqual(expected ? [2, [EXAMPLE]] : [0, [...records, EXAMPLE]]);
   });
   await fc.assert(property, { numRuns: LONG ? 1_000 : 150 });
@@ -157,6 +159,26 @@ test.for([
   expect(await stored()).toEqual([ANN]);
 });
 
+test.for(SAMPLES)("--encoding $label stores the text", async ({ label, word, encode }) => {
+  await users.insert(ANN);
+  expect((await run(`${IMPORT} --encoding ${label}`, encode(`id,email,age\n2,${word},1\n`))).status).toBe(0);
+  expect(await stored()).toEqual([ANN, { id: "2", email: word, age: 1 }]);
+});
+
+test("a code page is never guessed, not even with --yes", async () => {
+  const { status, errors } = await run(
+    `${IMPORT} --yes`,
+    CYRILLIC.encode(ndjson([ANN, { ...BOB, bio: CYRILLIC.word }])),
+  );
+  expect(errors).toMatch(/input:2: the text is not valid UTF-8 \(nothing was stored\); .*--encoding windows-1251/);
+  expect([status, await stored()]).toEqual([2, []]);
+});
+
+test("the command that unpacks a file keeps the options", async () => {
+  const command = `${IMPORT} --tenant 'a b' --encoding cp1251`;
+  expect((await run(command, gzipSync("id\n"))).errors).toContain(`zcat file.gz | ./runtime ${command}`);
+});
+
 test("it warns of rows without ids, and of those unlike the stored records", async () => {
   await users.insert({ ...ANN, zip: "01234" });
   const { status, errors } = await run(IMPORT, JSON.stringify({ age: "5", zip: "1234", mail: "b" }, null, 2));
@@ -175,14 +197,13 @@ test.for(["import -", `update 1 '{"age":1}'`, "check"])("%s says in one line tha
 test("each assumption is printed once", async () => {
   await users.insert({ ...ANN, createdAt: EXAMPLE.createdAt });
   const text = "Users\nid, email, age, Created At\n2, é€, 1, 1.2.2030 9:00\n3, è, 1, 13.2.2030 9:00\n";
-  const { errors } = await run(IMPORT, Buffer.from(text.replace("€", "\x80"), "latin1"));
+  const { errors } = await run(IMPORT, text);
   expect(errors.split("\n")).toEqual([
     "Note: spaces beside separators are dropped, as in the header: row 2.",
     "Note: rows above the header are skipped: row 1.",
     "Note: names are matched to fields: Created At as createdAt.",
     "Note: dates are read as day/month/year: createdAt.",
     "Note: times without a zone are read as UTC: createdAt.",
-    expect.stringMatching(/^Warning: .* line 3: .* Windows-1252. If " é€" is wrong/),
     NO_SCHEMA,
     "",
   ]);
@@ -217,10 +238,10 @@ test("a wrapper is named if no stored record shows that it is one", async () => 
   expect((await run(IMPORT, JSON.stringify({ data: [ANN] }))).errors).toContain('one record, with the list "data"');
 });
 
-test("a terminal sees a guessed cell and a new tenant before the first write, and is asked", async () => {
+test("a terminal sees a warning and a new tenant before the first write, and is asked", async () => {
   await users.insert(ANN);
   const file = path.join(folder, "excel.csv");
-  fs.writeFileSync(file, "id;email;age\n1;zoé;1\n", "latin1");
+  fs.writeFileSync(file, "id;email\n1;zoé\n");
   const terminal = openTerminal(new FakeCluster(), shell);
   await terminal.shows("> ");
   for (const [answer, shown] of [
@@ -228,7 +249,7 @@ test("a terminal sees a guessed cell and a new tenant before the first write, an
     ["y", /Imported 1 record.*> /s],
   ] as const) {
     terminal.type(`records users import '${file}' --tenant acme\r`);
-    await terminal.shows(/"zoé".*the tenant "acme" has no records in users yet.*\[y\/N\]/s);
+    await terminal.shows(/age is missing.*the tenant "acme" has no records in users yet.*\[y\/N\]/s);
     expect(await users.tenant("acme").count()).toBe(0);
     terminal.type(`${answer}\r`);
     await terminal.shows(shown);

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import {
   COLLECTION_PROBLEMS_MAX,
-  RECORDS_IMPORT_BYTES_MAX,
+  RECORDS_IMPORT_CHARS_MAX,
   RECORDS_IMPORT_MAX,
   RECORDS_TITLE_ROWS_MAX,
 } from "../../../shared/limits.ts";
@@ -13,10 +13,12 @@ useUsers();
 
 const IMPORT = "records users import -";
 
-test("a file can have the most bytes, in one line, and no more", async () => {
-  const file = Buffer.alloc(RECORDS_IMPORT_BYTES_MAX + 1, " ");
+test("a file can have the most characters, in one line, and no more", async () => {
+  const file = Buffer.alloc(RECORDS_IMPORT_CHARS_MAX + 1, " ");
   file.write('[{"id":"1"}]');
-  expect((await run(IMPORT, file)).errors).toMatch(/more than 256(\.0)? MiB \(nothing was stored\)/);
+  expect((await run(IMPORT, file)).errors).toContain(
+    `more than ${RECORDS_IMPORT_CHARS_MAX} characters (nothing was stored)`,
+  );
   expect((await run(IMPORT, file.subarray(0, -1))).output).toContain("Imported 1 record");
 });
 

@@ -111,6 +111,8 @@ export interface Sheet {
   readonly records: readonly Person[];
   readonly text: string;
   readonly bytes: Buffer;
+  /** What the import needs for these bytes. */
+  readonly options: string;
   /** What the errors must say. */
   readonly refusal: RegExp | undefined;
   /** A number such as 1,234 may be refused. */
@@ -161,6 +163,7 @@ export const SHEETS = fc
       records,
       text,
       bytes: ENCODINGS[encoding](text),
+      options: encoding === "Windows-1252" ? `--encoding ${encoding}` : "",
       refusal: lost ?? (isUnordered ? /row \d+: .* may be/ : undefined),
       isAmbiguous: records.some((person) => /^-?[1-9]\d{0,2}[.,]\d{3}$/.test(cellOf(person, "age"))),
     };

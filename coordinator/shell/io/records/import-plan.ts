@@ -40,7 +40,7 @@ export async function planImport(action: Action, source: string): Promise<Import
   const { context, collection } = action;
   const remarks = new Remarks();
   const heap = new Heap();
-  const text = await readText(action, source, remarks, heap);
+  const text = await readText(action, source, heap);
   const types = await fieldTypes(action, isJson(text));
   const bytesMax = await context.valueBytesMax();
   const plan = { rows: new PlannedRows(), withoutId: 0 };

@@ -1,62 +1,41 @@
 // Reads the whole file of an import into memory, as text.
-import { isAscii } from "node:buffer";
-import { RECORDS_IMPORT_BYTES_MAX } from "../../../../shared/limits.ts";
-import { type Remarks, shown } from "../../../records/files/remarks.ts";
+import { RECORDS_IMPORT_CHARS_MAX } from "../../../../shared/limits.ts";
+import { FileAccessError } from "../../../../shared/usage-error.ts";
 import { throwIfCancelled, UsageError } from "../../failure.ts";
-import { wholeText } from "../../import/decode-lines.ts";
-import { sizeText } from "../../text.ts";
+import { textsOf } from "../../import/decode-text.ts";
+import { countOf } from "../../text.ts";
 import type { Action } from "./action.ts";
 import type { Heap } from "./heap.ts";
 
 export const NOTHING = "(nothing was stored)";
 
+/** One such character makes V8 use two bytes for each character of a string. */
+const BEYOND_LATIN_1 = /[\u0100-\uffff]/;
+
 /** @param source What messages call the file. @throws UsageError */
-export async function readText(action: Action, source: string, remarks: Remarks, heap: Heap): Promise<string> {
-  const bytes = await readBytes(action, source);
-  if (!heap.hasRoom(2 * bytes.length)) checkRoom(heap, source, heapBytesOf(bytes));
-  const { text, isGuess } = await wholeText(bytes).catch((error: unknown) => {
-    if (!(error instanceof UsageError)) throw error;
-    const hint = error.hint.replace(/import -$/, `records ${action.collection.name} $&`);
-    throw new UsageError(`${source}${error.message} ${NOTHING}`, { hint });
-  });
-  if (isGuess) showGuess(text, remarks);
-  return text;
-}
-
-async function readBytes({ context, words: [file = ""] }: Action, source: string): Promise<Uint8Array> {
-  const chunks: Uint8Array[] = [];
-  let bytes = 0;
-  for await (const chunk of context.files.chunks(file)) {
-    throwIfCancelled(context);
-    chunks.push(chunk);
-    bytes += chunk.length;
-    // UTF-16 needs twice the bytes for the same text, and only its byte-order marks begin so.
-    const bytesMax = RECORDS_IMPORT_BYTES_MAX * ((chunks[0]?.[0] ?? 0) >= 0xfe ? 2 : 1);
-    if (bytes > bytesMax) throw tooLarge(source, sizeText(bytesMax));
-    context.progress(`import: read ${sizeText(bytes)}`);
+export async function readText(action: Action, source: string, heap: Heap): Promise<string> {
+  const texts: string[] = [];
+  let chars = 0;
+  let bytesPerChar = 1;
+  for await (const text of textsIn(action, source)) {
+    throwIfCancelled(action.context);
+    texts.push(text);
+    chars += text.length;
+    if (chars > RECORDS_IMPORT_CHARS_MAX) throw tooLarge(source, countOf(RECORDS_IMPORT_CHARS_MAX, "character"));
+    if (BEYOND_LATIN_1.test(text)) bytesPerChar = 2;
+    checkRoom(heap, source, chars * bytesPerChar); // for the joined text
+    action.context.progress(`import: read ${countOf(chars, "character")}`);
   }
-  return Buffer.concat(chunks);
+  return texts.join("");
 }
 
-/** What the text will take at least. One character beyond Latin-1 makes all take two bytes. */
-function heapBytesOf(bytes: Uint8Array): number {
-  if (isAscii(bytes)) return bytes.length;
-  if ((bytes[0] ?? 0) >= 0xfe) return bytes.length / 2; // UTF-16
-  let [characters, width] = [0, 1];
-  for (const byte of bytes) {
-    if (byte < 0x80 || byte >= 0xc0) characters += byte >= 0xf0 ? 2 : 1;
-    if (byte >= 0xc4) width = 2;
+async function* textsIn({ context, target, words: [file = ""], args }: Action, source: string): AsyncGenerator<string> {
+  try {
+    yield* textsOf(context.files.chunks(file), { command: `records ${target.name} import -`, options: args.options });
+  } catch (error) {
+    if (!(error instanceof UsageError) || error instanceof FileAccessError) throw error;
+    throw new UsageError(`${source}${error.message} ${NOTHING}`, { hint: error.hint });
   }
-  return characters * width;
-}
-
-/** Other code pages have the same bytes, so only the user can tell. They differ most in letters. */
-function showGuess(text: string, remarks: Remarks): void {
-  const { index = 0 } = /[À-ÿ]/.exec(text) ?? /\P{ASCII}/u.exec(text) ?? {};
-  const near = text.slice(Math.max(0, index - 20), index + 20).split(/[,;"\t\r\n]/);
-  const cell = near.find((part) => part.includes(text.charAt(index))) ?? "";
-  const place = `line ${text.slice(0, index).split(/\r\n?|\n/).length}`;
-  remarks.doubt(`the text is read as Windows-1252. If ${shown(cell)} is wrong, save the file as UTF-8`, place);
 }
 
 export function tooLarge(source: string, limit: string): UsageError {

@@ -392,6 +392,7 @@ describe("import reads files as people save them", () => {
     [Buffer.from(`${GOOD}{"key":"b","value":"caf\u00e9"}`, "latin1"), ":2: the text is not valid UTF-8"],
     [Buffer.from(GOOD, "utf16le"), ":1: there is a NUL character"],
     [Buffer.from(`\uFEFF${GOOD}\ud800\n`, "utf16le"), ":2: the text is not valid UTF-16"],
+    ['{"header":{"cluster_id":1},"kvs":[{"key":"YW!j"}]}', ": entry 1: the key is not text"],
     [gzipSync(GOOD), ": the file is compressed with gzip"],
     ["#TS:1700000000\r\n*2\r\n$6\r\nSELECT\r\n", ": the file is an append-only file of Redis"],
     [Buffer.from("VALKEY080\xfa\x0a", "latin1"), ": the file is a snapshot (RDB) of Redis"],
