@@ -10,7 +10,7 @@ import type { FastifyRequest } from "fastify";
 import { LARGE_REQUEST_BYTES } from "../../shared/net/backpressure.ts";
 import type { HttpCaller } from "../../shared/net/http-auth.ts";
 import { rememberCaller } from "./callers.ts";
-import { jsonOf, percentDecoded, type Route } from "./routes.ts";
+import { jsonOf, percentDecoded, type Route, textOfBody } from "./routes.ts";
 import { compileValidator } from "./validation.ts";
 
 /** What the handlers of plain requests use of a request. */
@@ -73,7 +73,7 @@ export function plainRequests(options: PlainOptions): RequestListener {
   const answer = async ({ handle }: PlainRoute, request: Request, reply: Reply): Promise<void> => {
     try {
       if (request.headers["content-type"] === JSON_TYPE && request.body !== undefined) {
-        request.body = jsonOf(request.body as Buffer);
+        request.body = jsonOf(textOfBody(request.body as Buffer));
         const { error } = validate(request.body);
         if (error) throw error;
       }

@@ -1,9 +1,9 @@
 // Declares each REST endpoint once, as a `Route`. The declaration drives fastify's routing, request
 // validation, the OpenAPI document and the Allow header.
 
-import { isUtf8 } from "node:buffer";
 import type { IncomingHttpHeaders } from "node:http";
 import { errorCodes, type FastifyInstance, type FastifyReply, type FastifyRequest } from "fastify";
+import { decode } from "../../shared/decode.ts";
 import { KvError } from "../../shared/errors.ts";
 import { checkExactIntegers, integerDigits } from "../../shared/model/exact-integers.ts";
 import type { AnswerName } from "./answers.ts";
@@ -125,8 +125,8 @@ export function unroutable(routes: readonly Route[]): (method: string, url: stri
   };
 }
 
-// Request bodies. JSON must be UTF-8. Encoded bodies (gzip) are rejected: they would be stored
-// compressed, and returned without their Content-Encoding.
+// Request bodies. JSON is UTF-8, unless it has a byte-order mark. Encoded bodies (gzip) are
+// rejected: they would be stored compressed, and returned without their Content-Encoding.
 
 /** Accepts JSON only. */
 export function takeJson(app: FastifyInstance): void {
@@ -138,9 +138,10 @@ export function takeJson(app: FastifyInstance): void {
   app.addContentTypeParser("application/json", { parseAs: "buffer" }, ({ routeOptions }, body, done) => {
     try {
       const { exact, bytesMax } = routeOptions.config as Pick<BodyForm, "exact" | "bytesMax">;
-      if (bytesMax !== undefined) checkMostlyText(body as Buffer);
-      const value = jsonOf(body as Buffer, exact === true ? undefined : withCountersAsText);
-      if (exact === true) checkExactIntegers(body.toString());
+      const text = textOfBody(body as Buffer);
+      if (bytesMax !== undefined) checkMostlyText(text);
+      const value = jsonOf(exact === true ? text : withCountersAsText(text));
+      if (exact === true) checkExactIntegers(text);
       done(null, value);
     } catch (error) {
       done(error as KvError);
@@ -169,23 +170,23 @@ function hasBody(headers: IncomingHttpHeaders): boolean {
 }
 
 /** What a long body may have outside its strings. */
-const JSON_STRUCTURE_BYTES_MAX = 1024 * 1024;
+const JSON_STRUCTURE_CHARS_MAX = 1024 * 1024;
 const [SPACE, QUOTE, BACKSLASH] = [0x20, 0x22, 0x5c];
 
 /**
  * A body of `[{},{},…]` takes twenty times its size when it is parsed.
  * @throws KvError TOO_LARGE
  */
-function checkMostlyText(body: Buffer): void {
-  if (body.length <= JSON_STRUCTURE_BYTES_MAX) return;
-  let structureBytes = 0;
+function checkMostlyText(body: string): void {
+  if (body.length <= JSON_STRUCTURE_CHARS_MAX) return;
+  let structureChars = 0;
   for (let at = 0; at < body.length; at++) {
-    const byte = body[at] as number;
-    if (byte > SPACE) structureBytes++;
-    if (byte !== QUOTE) continue;
-    for (at++; at < body.length && body[at] !== QUOTE; at++) if (body[at] === BACKSLASH) at++;
+    const char = body.charCodeAt(at);
+    if (char > SPACE) structureChars++;
+    if (char !== QUOTE) continue;
+    for (at++; at < body.length && body.charCodeAt(at) !== QUOTE; at++) if (body.charCodeAt(at) === BACKSLASH) at++;
   }
-  if (structureBytes <= JSON_STRUCTURE_BYTES_MAX) return;
+  if (structureChars <= JSON_STRUCTURE_CHARS_MAX) return;
   throw new KvError("TOO_LARGE", "the body has too many items; nothing was changed: split it");
 }
 
@@ -194,23 +195,21 @@ export function takeBytes(app: FastifyInstance, bytesMax: number): void {
   app.addContentTypeParser("*", { parseAs: "buffer", bodyLimit: bytesMax }, (_request, body, done) => done(null, body));
 }
 
-/** Undefined if the bytes are not UTF-8. Faster than a TextDecoder. */
-export function textIn(bytes: Buffer): string | undefined {
-  return isUtf8(bytes) ? bytes.toString() : undefined;
+/** The text of a JSON body. @throws KvError BAD_REQUEST */
+export function textOfBody(body: Buffer): string {
+  const text = decode(body);
+  if (text === undefined) throw new KvError("BAD_REQUEST", 'the body is not UTF-8; send other bytes as {"base64": …}');
+  return text;
 }
 
 /**
  * Undefined if there is no body: some clients always send a Content-Type.
- * @param prepare Changes the text before it is parsed.
  * @throws KvError BAD_REQUEST
  */
-export function jsonOf(body: Buffer, prepare = (json: string): string => json): unknown {
-  if (body.length === 0) return undefined;
-  const text = textIn(body);
-  if (text === undefined) throw new KvError("BAD_REQUEST", 'the body is not UTF-8; send other bytes as {"base64": …}');
+export function jsonOf(body: string): unknown {
+  if (body === "") return undefined;
   try {
-    // Editors on Windows begin files with a byte-order mark.
-    return JSON.parse(prepare(text.startsWith("\uFEFF") ? text.slice(1) : text));
+    return JSON.parse(body);
   } catch (error) {
     // Only the position, because the message can quote the value.
     const where = / at position \d+(?: \(line \d+ column \d+\))?$/.exec((error as Error).message)?.[0] ?? "";

@@ -5,7 +5,8 @@
 // them.
 //
 // A request is an array of bulk strings, or an inline command such as `GET apple`.
-import { isUtf8 } from "node:buffer";
+
+import { decodeText } from "../../shared/model/value.ts";
 
 /** An error reply. The first word of the message is the error code. */
 export class RedisError extends Error {}
@@ -239,9 +240,7 @@ const NOT_ASCII = /[\u0080-\uffff]/;
 
 /** Decodes a binary string as UTF-8. Returns undefined if it is not valid. */
 export function textOf(binary: string): string | undefined {
-  if (!NOT_ASCII.test(binary)) return binary;
-  const bytes = Buffer.from(binary, "latin1");
-  return isUtf8(bytes) ? bytes.toString() : undefined;
+  return NOT_ASCII.test(binary) ? decodeText(Buffer.from(binary, "latin1")) : binary;
 }
 
 /** Converts bytes or text (as UTF-8) to a binary string. */

@@ -126,7 +126,7 @@ export function isWireValue(value: unknown): value is WireValue {
   return typeof base64 === "string" && Object.keys(value).length === 1 && isBase64(base64);
 }
 
-function isBase64(text: string): boolean {
+export function isBase64(text: string): boolean {
   if (text.length % 4 !== 0) return false;
   if (text.length >= DECODED_CHARS_MIN) return isDecodable(text);
   const end = text.search(NOT_BASE64);

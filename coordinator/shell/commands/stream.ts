@@ -6,7 +6,7 @@
 import { jsonIn } from "../../../shared/json.ts";
 import { TTL_MS_MAX } from "../../../shared/limits.ts";
 import { checkExactIntegers } from "../../../shared/model/exact-integers.ts";
-import { textOf } from "../../../shared/model/value.ts";
+import { bytesOf } from "../../../shared/model/value.ts";
 import { type Arguments, type ArgumentSpec, type CommandSpec, type ShellContext, VALUE } from "../command.ts";
 import { UsageError } from "../failure.ts";
 import { numberOption, parseDuration, quoteWord, required } from "../parse.ts";
@@ -76,18 +76,26 @@ export const STREAM_READ: CommandSpec = {
 
 /** @throws UsageError, KvError BAD_REQUEST */
 async function messageOf(context: ShellContext, args: Arguments): Promise<unknown> {
-  const text = textOf(await valueOf(context, args));
-  if (text === undefined) throw new UsageError("a message must be UTF-8", { hint: "store other bytes with put" });
+  const text = await textOf(context, args);
   if ("text" in args.options) return text;
-  const json = text.replace(/^\uFEFF/, ""); // editors on Windows begin files with a BOM
-  const value = jsonIn(json);
+  const value = jsonIn(text);
   if (value !== undefined) {
-    checkExactIntegers(json);
+    checkExactIntegers(text);
     return value;
   }
   // Most often, a shell has removed the quotes in it.
-  if (!/^\s*[{[]/.test(json)) return text;
+  if (!/^\s*[{[]/.test(text)) return text;
   throw new UsageError("the value begins like JSON, but is not", {
     hint: "put JSON in single quotes, or add --text",
   });
+}
+
+/** The word that was typed, or the text of a file. @throws UsageError */
+async function textOf(context: ShellContext, args: Arguments): Promise<string> {
+  const value = await valueOf(context, args);
+  if (value === args.words["value"]) return value;
+  const { decode } = await import("../../../shared/decode.ts");
+  const text = decode(bytesOf(value));
+  if (text !== undefined) return text;
+  throw new UsageError("a message must be UTF-8", { hint: "store other bytes with put" });
 }

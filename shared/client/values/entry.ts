@@ -3,7 +3,7 @@
 import { inspect } from "node:util";
 import { KvError } from "../../errors.ts";
 import { RawValue, type WireValue } from "../../model/record.ts";
-import { decodeText } from "../../model/value.ts";
+import { decodeText, fromBase64 } from "../../model/value.ts";
 import { fromJson } from "./json.ts";
 import { checkSchema, notJson, type StandardSchema, validated } from "./schema.ts";
 
@@ -106,5 +106,5 @@ export class Entry {
 
 function bytesOf(value: WireValue): Uint8Array {
   if (typeof value === "string") return new TextEncoder().encode(value);
-  return value instanceof RawValue ? value.bytes : Uint8Array.from(Buffer.from(value.base64, "base64"));
+  return value instanceof RawValue ? value.bytes : fromBase64(value.base64);
 }

@@ -4,6 +4,7 @@ import { connect } from "node:net";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { FROM_COORDINATOR } from "../../../coordinator/http/callers.ts";
 import { ERRORS, type ErrorCode } from "../../../shared/errors.ts";
+import { SAVED_AS } from "../../support/saved-as.ts";
 import { always, closeAll, serveFake, silent, type Api } from "./rest.ts";
 
 /** A coordinator that answers every operation with ok. */
@@ -169,8 +170,11 @@ describe("errors of the request", () => {
     expect(json).toMatchObject({ status: 400, detail: expect.stringContaining(words) as string });
   });
 
-  test("a JSON body may begin with a byte order mark", async () => {
-    expect((await api.put("/keys/a", '\uFEFF{"value":"1"}', { "content-type": "application/json" })).status).toBe(200);
+  test.for(SAVED_AS)("a JSON body may be %s, and is checked as text", async ([, encode]) => {
+    const headers = { "content-type": "application/json" };
+    expect((await api.put("/keys/a", encode('{"value":"é😀"}'), headers)).status).toBe(200);
+    const inexact = await api.ask("POST", "/streams/s", { headers, body: encode('{"value":9007199254740993}') });
+    expect(inexact.json).toMatchObject({ status: 400, detail: expect.stringContaining("would be rounded") as string });
   });
 
   test("a JSON type without a body is a request without a body", async () => {

@@ -9,7 +9,7 @@
 
 import { checkKey } from "../../../../shared/client/values/options.ts";
 import { KEY_BYTES_MAX, TIME_MS_MAX, TTL_MS_MAX } from "../../../../shared/limits.ts";
-import type { WireValue } from "../../../../shared/model/record.ts";
+import { valueOf } from "../../../../shared/model/value.ts";
 import { monotonicMs } from "../../../../shared/process/clock.ts";
 import { DATABASES, keyIn, prefixOf } from "../../../redis/keyspace/databases.ts";
 import { encodeValue, type Type, type Value } from "../../../redis/keyspace/values.ts";
@@ -121,7 +121,12 @@ class Source implements RedisSource {
       if (!(error instanceof Unsupported)) throw error;
       heldBytes = this.#budget.correct(heldBytes, 0);
       if (error instanceof TypeChanged && attempt < ATTEMPTS_MAX) await this.#visitKey(name, visit, attempt + 1);
-      else await visit({ database: this.#database, key: textOf(name) ?? base64Of(name), reason: error.message });
+      else
+        await visit({
+          database: this.#database,
+          key: textOf(name) ?? valueOf(Buffer.from(name, "latin1")),
+          reason: error.message,
+        });
     } finally {
       this.#budget.correct(heldBytes, 0);
     }
@@ -157,7 +162,7 @@ class Source implements RedisSource {
     this.#checkSize(bytes);
     if (measured.type === "hash" && value instanceof Map) await this.#checkFields(name, [...value.keys()]);
     return {
-      value: typeof stored === "string" ? stored : base64Of(stored),
+      value: typeof stored === "string" ? stored : valueOf(stored),
       members: measured.type === "string" ? 0 : measured.length,
       lifetime,
       bytes,
@@ -321,10 +326,6 @@ function lifetimeOf(ttlMs: number): CopiedKey["lifetime"] {
   const expiresAt = Date.now() + ttlMs;
   if (expiresAt > TIME_MS_MAX) throw new Unsupported("expiry is too late");
   return () => ({ expiresAt });
-}
-
-function base64Of(bytes: string | Uint8Array): WireValue {
-  return { base64: (typeof bytes === "string" ? Buffer.from(bytes, "latin1") : Buffer.from(bytes)).toString("base64") };
 }
 
 /** Collects the pages of a collection. A scan may return a member twice. */

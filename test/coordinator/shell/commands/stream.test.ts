@@ -1,13 +1,15 @@
 // `stream add` and `stream read` on a real cluster. The oracle is the client library.
+import { Readable } from "node:stream";
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { quoteWord } from "../../../../coordinator/shell/parse.ts";
 import { messageKey } from "../../../../shared/model/stream.ts";
 import { LONG } from "../../../support/long.ts";
+import { SAVED_AS } from "../../../support/saved-as.ts";
 import { ADMIN, READER, Team } from "../../applications/team.ts";
 import { FakeCluster } from "../fake-cluster.ts";
 import { CTRL_C, CTRL_D, openTerminal } from "../open-terminal.ts";
-import { type Printed, runLines } from "../run-shell.ts";
+import { type Printed, runLines, runWords } from "../run-shell.ts";
 
 let team: Team;
 
@@ -38,6 +40,12 @@ test("valid JSON is added as JSON, and anything else as text", async () => {
     output: '2 {"a":[1]}\n3 42\n4 "42"\n5 "007"\n6 "[INFO] up"\n7 null\n8 ""\n',
     errors: "(7 messages)\n",
   });
+});
+
+test.for(SAVED_AS)("standard input may be %s, and its mark is no part of the message", async ([name, encode]) => {
+  for (const text of ['{"é":1}', "é"])
+    await runWords(["stream", "add", name, "-"], { ...team.shell(ADMIN), input: Readable.from([encode(text)]) });
+  expect(await valuesOf(name)).toEqual([{ é: 1 }, "é"]);
 });
 
 test("--json prints one document for each message, and then where to resume", async () => {
