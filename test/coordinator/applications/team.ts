@@ -105,7 +105,7 @@ export class Team {
   shell(token: string | undefined): Pick<ShellOptions, "connect" | "client" | "tokenKind"> {
     const file = path.join(this.folder, "token");
     fs.writeFileSync(file, token ?? "", { mode: 0o600 });
-    const { flags } = parseInvocation(["--connect", this.address, ...(token ? ["--token-file", file] : [])]);
+    const { flags } = parseInvocation(["shell", "--connect", this.address, ...(token ? ["--token-file", file] : [])]);
     const { connect: open, client, tokenKind } = shellOptions(flags);
     return { connect: open, ...(client && { client }), ...(tokenKind && { tokenKind }) };
   }
