@@ -37,6 +37,6 @@ const ENVIRONMENT_VARIABLES = new Set(["HOLDFAST_CONNECT", "HOLDFAST_SECRETS", "
 test("the manual lists every warning code once, and no other", () => {
   const names = readSources().flatMap(({ text }) => withoutComments(text).match(/(?<=")HOLDFAST_\w+(?=")/g) ?? []);
   const emitted = [...new Set(names)].filter((name) => !ENVIRONMENT_VARIABLES.has(name));
-  expect(emitted).toContain("HOLDFAST_WRITE_WITHOUT_TX");
+  expect(emitted).not.toEqual([]);
   expect(codesIn(section("## Warnings")).toSorted()).toEqual(emitted.toSorted());
 });

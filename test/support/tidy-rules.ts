@@ -46,7 +46,7 @@ export const clientsStayOutside: Rule = (files) =>
 const LAYERS: Readonly<Record<string, readonly string[]>> = {
   shared: [".", "model metrics protocol", "net process", "client"],
   "shared/client": [
-    "warnings",
+    "context warnings",
     "values",
     "waits",
     "connection",

@@ -15,7 +15,7 @@ import { checkVersion, saveResponse } from "./better-auth/runtime.ts";
 import { modelsOf } from "./better-auth/schema.ts";
 import type { Statements } from "./better-auth/unit-of-work.ts";
 import type { Row } from "./better-auth/where.ts";
-import { checkAdapter } from "./common.ts";
+import { checkAdapter, detached } from "./common.ts";
 
 const CONFIG = {
   adapterId: "holdfast",
@@ -42,7 +42,7 @@ export function holdfastAdapter(kv: KvClient): DBAdapterInstance {
     const adapterIn = (unit: Statements): object =>
       createAdapterFactory({
         config: CONFIG,
-        adapter: ({ getFieldName }) => methodsOf(unit, getFieldName),
+        adapter: ({ getFieldName }) => methodsOf(detached(unit), getFieldName),
       })(options);
 
     const transaction = async (work: (adapter: object) => Promise<unknown>): Promise<unknown> => {
@@ -62,7 +62,7 @@ export function holdfastAdapter(kv: KvClient): DBAdapterInstance {
     const adapter = createAdapterFactory({
       config: { ...CONFIG, transaction },
       adapter({ schema, getFieldName }) {
-        database = new Database(kv, modelsOf(schema, options));
+        database = detached(new Database(kv, modelsOf(schema, options)));
         return methodsOf(database, getFieldName);
       },
     })(options);

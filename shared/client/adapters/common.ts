@@ -3,6 +3,7 @@
 import { badRequest, KvError } from "../../errors.ts";
 import { TTL_MS_MAX } from "../../limits.ts";
 import type { KvClient, PutOptions } from "../client.ts";
+import { outside } from "../context/function-run.ts";
 
 export interface AdapterOptions {
   /** The prefix of all keys of this adapter. Clearing the adapter deletes no other keys. */
@@ -18,6 +19,20 @@ export function checkAdapter(kv: KvClient, options: AdapterOptions, names: reado
   const { prefix } = options;
   if (prefix !== undefined && (typeof prefix !== "string" || prefix === ""))
     throw badRequest("prefix must have at least one character, or clearing would delete all keys of the cluster");
+}
+
+/**
+ * The object, with methods that are never part of a transaction. A library has no `tx` to pass, and
+ * may swallow a refusal: its user would lose a session, or keep a stale value in the cache.
+ */
+export function detached<Target extends object>(target: Target): Target {
+  return new Proxy(target, {
+    get(_target, name): unknown {
+      const member: unknown = Reflect.get(target, name);
+      if (typeof member !== "function") return member;
+      return (...args: unknown[]): unknown => outside(() => Reflect.apply(member, target, args));
+    },
+  });
 }
 
 /**

@@ -1,4 +1,6 @@
-// Warnings about calls that are probably mistakes. Each is emitted once per process.
+// Process warnings, each of which is emitted once. A call gives the right result, or throws before
+// it writes, so a warning is no answer to a wrong call. Add one only for a state that no call has
+// caused, such as a damaged disk.
 
 import { quotedKey } from "../../text.ts";
 
@@ -24,11 +26,6 @@ export function warnWithCode(code: string, text: string): void {
 /** As `warnWithCode`, but once for each collection, so that one does not hide another's mistake. */
 export function warnOfCollection(collection: string, code: string, text: string): void {
   emitOnce(`${code} ${collection}`, `in the collection ${quotedKey(collection)}, ${text}`, code);
-}
-
-/** As `warnWithCode`, but once for each problem, so that an intended read hides no mistake. */
-export function warnOfLiveQuery(problem: string): void {
-  emitOnce(problem, `the function of watchQuery ${problem}`, "HOLDFAST_READ_WITHOUT_TX");
 }
 
 function emitOnce(topic: string, text: string, code: string): void {

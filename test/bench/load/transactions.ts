@@ -20,7 +20,7 @@ function scanning(kv: KvClient, isChecked: boolean): Transact {
     kv.transaction(async (tx) => {
       const range = { prefix: `${key}~`, to: "total" };
       let count = 0;
-      for await (const _key of isChecked ? tx.scan(range) : kv.scan(range)) count++;
+      for await (const _key of isChecked ? tx.scan(range) : kv.outside(() => kv.scan(range))) count++;
       if (count !== RANGE_KEYS) throw new Error(`${key} has ${count} keys`);
       tx.put(`${key}~total`, value);
     });

@@ -1,6 +1,6 @@
 // Scripted scenarios for `kv.watchQuery` (W16, W17).
 import type { KvClient, KvError, Transaction } from "../../../shared/client/client.ts";
-import { untracked } from "../../../shared/client/warnings/forgotten-tx.ts";
+import { outside } from "../../../shared/client/context/function-run.ts";
 import { ChangeFeed } from "../../../shared/client/watches/change-feed.ts";
 import { LIVE_QUERY_VOID_MS_MAX } from "../../../shared/limits.ts";
 import { sleep } from "../workloads/application.ts";
@@ -67,7 +67,7 @@ function reachingFor(next: string, meanwhile: () => Promise<unknown>): Query {
   return async (tx) => {
     const one = await reading(ONE)(tx);
     if ((await reading(FLAG)(tx)) === "old") return "begun";
-    await (once ??= meanwhile());
+    await (once ??= outside(meanwhile));
     return `${one} ${await reading(next)(tx)}`;
   };
 }
@@ -100,7 +100,7 @@ export const LIVE_QUERY_SCRIPTS: Scripts = {
     const { cluster, kv, watch } = scene;
     const putAndDelete = async (): Promise<void> => {
       await kv.put(ONE, "new");
-      await untracked(() => kv.get(TWO));
+      await kv.get(TWO);
       const deliver = cluster.hold(({ from, to }) => to === FIRST && cluster.world.nodes.has(from));
       void kv.delete(TWO, { found: false });
       void sleep(300).then(deliver);
@@ -169,7 +169,7 @@ export const LIVE_QUERY_SCRIPTS: Scripts = {
   "W16-kept": showing(["read"], [], async ({ kv, watch }) => {
     await watch(async (tx) => {
       await tx.get(ONE);
-      await kv.put(ONE, "new");
+      await kv.outside(() => kv.put(ONE, "new"));
       return "read";
     });
   }),
@@ -189,7 +189,7 @@ export const LIVE_QUERY_SCRIPTS: Scripts = {
     await watch(async (tx) => {
       const key = `near:${++runs}`;
       await tx.get(key);
-      await kv.put(key, "new");
+      await kv.outside(() => kv.put(key, "new"));
       await sleep(500);
       return "read";
     });
@@ -227,7 +227,7 @@ export const LIVE_QUERY_SCRIPTS: Scripts = {
   "W17-absent": showing(["begun", "absent absent"], ["begun", "brief absent"], async ({ cluster, kv, watch }) => {
     cluster.drop(expirySweep);
     await putAll(kv, [ONE, FAR], "brief", { ttlMs: 2_000 });
-    await watch(reachingFor(FAR, () => sleep(1_500).then(() => untracked(() => kv.get(FAR)))));
+    await watch(reachingFor(FAR, () => sleep(1_500).then(() => kv.get(FAR))));
     await kv.put(FLAG, "new");
   }),
 

@@ -4,6 +4,7 @@ import { badRequest, KvError } from "../../../errors.ts";
 import { type Fields, isObject } from "../../../json.ts";
 import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, SCAN_LIMIT_DEFAULT } from "../../../limits.ts";
 import { CallDeadline } from "../../connection/takeover-signs.ts";
+import { outside } from "../../context/function-run.ts";
 import { hasExpired } from "../../waits/deadline.ts";
 import { checkCall } from "../model/arguments.ts";
 import { checkSortedType } from "./bounds/changed-type.ts";
@@ -149,5 +150,6 @@ export function tryDecode(
 export async function reportInvalid(store: Store, { at }: StoredRecord, error: unknown): Promise<void> {
   const { onInvalid } = store.declaration;
   if (!onInvalid || !(error instanceof KvError) || error.code !== "INVALID_VALUE") throw error;
-  await onInvalid(new KvError(error.code, error.message, { ...locate(store, at), ...error.details }));
+  const invalid = new KvError(error.code, error.message, { ...locate(store, at), ...error.details });
+  await outside(() => onInvalid(invalid)); // it has no `tx` to pass
 }

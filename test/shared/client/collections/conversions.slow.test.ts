@@ -45,7 +45,7 @@ test("a transaction that has missed runs again if another spelling is inserted",
   let runs = 0;
   const found = await kv.transaction(async (tx) => {
     const known = await users.find("one", { it: "Ann" }, { tx });
-    if (runs++ === 0) await users.insert({ id: "first", it: "ANN" });
+    if (runs++ === 0) await kv.outside(() => users.insert({ id: "first", it: "ANN" }));
     return known ?? (await users.insert({ it: "Ann" }, { tx }));
   });
   expect(found["id"]).toBe("first");

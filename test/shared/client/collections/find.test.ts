@@ -55,7 +55,7 @@ test("a transaction conflicts with the drop of the index that its find has used"
   const { client, users } = await afterFirstFind();
   const transaction = client.transaction(async (tx) => {
     await users.find(...ANN, { tx });
-    await declared({}).prune();
+    await client.outside(() => declared({}).prune());
     tx.put("login", "ann");
   });
   await expect(transaction).rejects.toMatchObject({ code: "NOT_READY" });

@@ -3,7 +3,7 @@ import fc from "fast-check";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { open } from "../../../../coordinator/embedded/embedded.ts";
 import { anyOf, type KvClient, type Transaction } from "../../../../shared/client/client.ts";
-import { untracked } from "../../../../shared/client/warnings/forgotten-tx.ts";
+import { outside } from "../../../../shared/client/context/function-run.ts";
 import type { Fields } from "../../../../shared/json.ts";
 import { PATIENT } from "../../../support/patient.ts";
 import { SEED } from "../../../support/seed.ts";
@@ -126,7 +126,7 @@ describe("a query in a transaction", () => {
     const bookings = await bookingsOf(kv);
     const starved = kv.transaction(async (tx) => {
       const at = await bookings.count(...ROOM, { tx });
-      await untracked(() => bookings.insert(booking(at)));
+      await outside(() => bookings.insert(booking(at)));
     });
     await expect(starved).rejects.toThrow(
       /^conflict on the index byRoom of "users" in all 20 attempts.*narrower range/,

@@ -154,7 +154,10 @@ test("a transaction reads its own writes, and can swap unique values", async () 
     await users.update("b", { email: "a" }, { tx });
     await users.update("a", { email: "b" }, { tx });
     expect(await users.find("email", { email: "a" }, { tx })).toMatchObject({ id: "b" });
-    expect([await users.find("email", { email: "spare" }, { tx }), await users.get("b")]).toEqual([null, null]);
+    expect([await users.find("email", { email: "spare" }, { tx }), await kv.outside(() => users.get("b"))]).toEqual([
+      null,
+      null,
+    ]);
   });
   expect([idsOf(await users.list("rank", { rank: 3 })), await users.check()]).toEqual([["b", "a"], []]);
 });

@@ -49,11 +49,11 @@ describe.each(["open", "a cluster"] as const)("null on %s", (kind) => {
     expect(await toArray(kv.scan({ prefix: "a~" }))).toEqual([]);
   });
 
-  test("it validates a read without tx, as a version does", async () => {
+  test("it validates a read in kv.outside, as a version does", async () => {
     const kv = fresh();
     await kv.transaction(async (tx) => {
-      tx.put("a", "1", { ifVersion: (await kv.get("a"))?.version ?? null });
-      tx.delete("b", { ifVersion: (await kv.get("b"))?.version ?? null });
+      tx.put("a", "1", { ifVersion: (await kv.outside(() => kv.get("a")))?.version ?? null });
+      tx.delete("b", { ifVersion: (await kv.outside(() => kv.get("b")))?.version ?? null });
     });
     expect(warned()).toEqual([]);
   });

@@ -1,6 +1,8 @@
-// Every public method of a client, a collection, a stream and a live map, as the function of a live
-// query might call it. unfollowed-reads.slow.test.ts fails if a method is in no table.
+// Every public method of a client, a collection, a stream and a live map, as the function of a
+// transaction or live query might call it. context/missing-tx.slow.test.ts fails if a method is in
+// no table.
 import type { KvClient, LiveMap, Stream, Transaction } from "../../../../shared/client/client.ts";
+import type { Fields } from "../../../../shared/json.ts";
 import { firstOf } from "../../../support/first-of.ts";
 import { toArray } from "../../../support/to-array.ts";
 import { prepared, type Users } from "../collections/users.ts";
@@ -37,7 +39,7 @@ export async function changeAll({ kv, users, stream }: Site): Promise<void> {
   });
 }
 
-type Read = (site: Site, tx?: Transaction) => unknown;
+export type Read = (site: Site, tx?: Transaction) => unknown;
 
 const textOf = async (read: ReturnType<KvClient["get"]>): Promise<unknown> => (await read)?.text();
 
@@ -45,6 +47,8 @@ const textOf = async (read: ReturnType<KvClient["get"]>): Promise<unknown> => (a
 export const FOLLOWED_READS: Readonly<Record<string, Read>> = {
   "kv.get": ({ kv }, tx) => textOf((tx ?? kv).get("key")),
   "kv.scan": ({ kv }, tx) => toArray(tx ? tx.scan({ ...ROWS, pageKeys: 1 }) : kv.scan(ROWS)),
+  "kv.transaction": ({ kv }, tx) => kv.transaction((own) => textOf(own.get("key")), { tx }),
+  "kv.transaction that scans": ({ kv }, tx) => kv.transaction((own) => toArray(own.scan(ROWS)), { tx }),
   "users.get": ({ users }, tx) => users.get("ann", { tx }),
   "users.getMany": ({ users }, tx) => users.getMany(["ann", "zoe"], { tx }),
   "users.find": ({ users }, tx) => users.find("email", { email: "zoe" }, { tx }),
@@ -60,21 +64,23 @@ export const OTHER_READS: Readonly<Record<string, Read>> = {
   "kv.scanPage": ({ kv }) => kv.scanPage(ROWS),
   "kv.count": ({ kv }) => kv.count(ROWS),
   "kv.count of all keys": ({ kv }) => kv.count().catch(() => "refused with a prefix"),
-  "kv.atomic": ({ kv }) => kv.atomic().check("absent", null).commit(),
-  "kv.transaction": ({ kv }) => kv.transaction((own) => textOf(own.get("key"))),
-  "kv.transaction that scans": ({ kv }) => kv.transaction((own) => toArray(own.scan(ROWS))),
+  "kv.atomic that checks": ({ kv }) => kv.atomic().check("absent", null).commit(),
+  "users.count without an index": ({ users }) => users.count(),
+  "users.all": ({ users }) => toArray(users.all()),
+  "users.tenants": ({ users }) => toArray(users.tenants()),
+  "users.check": ({ users }) => users.check(),
+  "stream.read": ({ stream }) => toArray(stream.read({ after: 0, wait: false })),
+};
+
+/** They run outside of a transaction, and a live query refuses them. */
+export const SUBSCRIPTIONS: Readonly<Record<string, Read>> = {
   "kv.watchQuery": ({ kv }) => firstOf(kv.watchQuery((own) => textOf(own.get("key")))),
   "kv.watch": ({ kv }) => firstOf(kv.watch({ prefix: "key" })),
   "kv.live": async ({ kv }) => {
     using map = await kv.live({ prefix: "key" });
     return map.get("key")?.text();
   },
-  "users.count without an index": ({ users }) => users.count(),
-  "users.all": ({ users }) => toArray(users.all()),
-  "users.tenants": ({ users }) => toArray(users.tenants()),
   "users.watch": ({ users }) => firstOf(users.watch("city", ROME)),
-  "users.check": ({ users }) => users.check(),
-  "stream.read": ({ stream }) => toArray(stream.read({ after: 0, wait: false })),
   "map.get": ({ map }) => map.get("key")?.text(),
   "map.has": ({ map }) => map.has("key"),
   "map.size": ({ map }) => map.size,
@@ -84,35 +90,48 @@ export const OTHER_READS: Readonly<Record<string, Read>> = {
   "map.forEach": ({ map }) => map.forEach(() => {}),
 };
 
-/** The library may read for them, but the function gets no stored data to show. */
-export const OTHER_CALLS: Readonly<Record<string, Read>> = {
-  "kv.put": ({ kv }) => kv.put("other", "1"),
-  "kv.putJson": ({ kv }) => kv.putJson("other", 1),
-  "kv.putMany": ({ kv }) => kv.putMany([["other", "1"]]),
-  "kv.append": ({ kv }) => kv.append("other", "1"),
-  "kv.increment": ({ kv }) => kv.increment("other"),
-  "kv.expire": ({ kv }) => kv.expire("other", { ttlMs: null }),
-  "kv.delete": ({ kv }) => kv.delete("other", { ifVersion: null }),
-  "kv.deleteMany": ({ kv }) => kv.deleteMany(["other"]),
+/** Those that can have a `tx`. Each changes what `stateOf` returns. */
+export const JOINING_WRITES: Readonly<Record<string, Read>> = {
+  "kv.put": ({ kv }, tx) => (tx ?? kv).put("key", "put"),
+  "kv.putJson": ({ kv }, tx) => (tx ?? kv).putJson("rows~3", 1),
+  "kv.increment": ({ kv }, tx) => (tx ?? kv).increment("count"),
+  "kv.delete": ({ kv }, tx) => (tx ?? kv).delete("rows~1"),
+  "kv.transaction that writes": ({ kv }, tx) => kv.transaction((own) => own.increment("count", 10), { tx }),
+  "users.insert": ({ users }, tx) => users.insert({ id: "gus", email: "gus", ...ROME }, { tx }),
+  "users.put": ({ users }, tx) => users.put({ id: "ann", email: "put", ...ROME }, { tx }),
+  "users.update": ({ users }, tx) =>
+    users.update("bob", ({ visits = 0 }: Fields) => ({ visits: Number(visits) + 1 }), { tx }),
+  "users.upsert": ({ users }, tx) =>
+    users.upsert("email", { email: "cy" }, { insert: { id: "cy", email: "cy" }, update: { note: "cy" } }, { tx }),
+  "users.delete": ({ users }, tx) => users.delete("di", { tx }),
+  "stream.add": ({ stream }, tx) => (tx ? tx.add(stream, 1) : stream.add(1)),
+};
+
+export const OTHER_WRITES: Readonly<Record<string, Read>> = {
+  "kv.putMany": ({ kv }) => kv.putMany([["key", "many"]]),
+  "kv.append": ({ kv }) => kv.append("key", "er"),
+  "kv.expire": ({ kv }) => kv.expire("key", { expiresAt: new Date(1) }),
+  "kv.deleteMany": ({ kv }) => kv.deleteMany(["key"]),
   "kv.deletePrefix": ({ kv }) => kv.deletePrefix("rows~"),
-  "kv.transaction that only writes": ({ kv }) => kv.transaction((own) => own.put("other", "1")),
-  "kv.lock": async ({ kv }) => (await kv.lock("lock")).release(),
-  "users.insert": ({ users }) => users.insert({ email: "new" }),
-  "users.insertMany": ({ users }) => users.insertMany([{ email: "new" }]),
-  "users.put": ({ users }) => users.put({ id: "ann", email: "new" }),
-  "users.update": ({ users }) => users.update("ann", { email: "new" }),
-  "users.upsert": ({ users }) => users.upsert("email", { email: "ann" }, { insert: { email: "ann" }, update: {} }),
-  "users.delete": ({ users }) => users.delete("ann"),
+  "kv.atomic": ({ kv }) => kv.atomic().increment("count", 100).commit(),
+  "users.insertMany": ({ users }) => users.insertMany([{ id: "hal", email: "hal", ...ROME }]),
   "users.clear": ({ users }) => users.clear(),
-  "users.prepare": ({ kv }) => prepared({ ...INDEXES, indexes: { all: {} } }, kv),
   "users.prune": ({ users }) => users.prune(),
   "users.rewrite": ({ users }) => users.rewrite(),
   "users.repair": ({ users }) => users.repair(),
-  "stream.add": ({ stream }) => stream.add(1),
   "stream.delete": ({ stream }) => stream.delete(),
 };
 
-/** They send no read. */
+/** They send requests, but are never part of a transaction or live query. */
+export const SPARED_CALLS: Readonly<Record<string, Read>> = {
+  "kv.outside": ({ kv }) => kv.outside(() => kv.increment("count")),
+  "kv.lock": async ({ kv }) => (await kv.lock("lock")).release(),
+  "users.prepare": ({ kv }) => prepared({ ...INDEXES, indexes: { all: {} } }, kv),
+  "users.prepare again": ({ kv }) => prepared(INDEXES, kv),
+  "map.waitFor": async ({ kv, map }) => map.waitFor(await kv.outside(() => kv.put("other", "1"))),
+};
+
+/** They send no read and no write. */
 export const LOCAL_METHODS = [
   "kv.prefix",
   "kv.collection",
@@ -122,8 +141,17 @@ export const LOCAL_METHODS = [
   "users.tenant",
   "stream.name",
   "map.onChange",
-  "map.waitFor",
   "map.ageMs",
   "map.error",
   "map.close",
 ];
+
+/** What the writes can change, without versions and random ids. */
+export async function stateOf({ kv, users, stream }: Site): Promise<unknown> {
+  return {
+    values: await Promise.all(["key", "count"].map((key) => textOf(kv.get(key)))),
+    rows: await toArray(kv.scan(ROWS)),
+    users: await toArray(users.iterate("city", ROME)),
+    messages: (await toArray(stream.read({ last: 100, wait: false }))).map(({ value }) => value),
+  };
+}

@@ -55,6 +55,7 @@ const CLIENT: Uses<KvClient> = {
   append: [(it) => it.append("k", "0"), { bytes: 2, ...written }],
   atomic: [(it) => it.atomic().check("k", null).commit(), "CONDITION_FAILED k"],
   transaction: [async (it) => await it.transaction((tx) => tx.get("k")), entry],
+  outside: [(it) => it.transaction(() => it.outside(() => it.get("k"))), entry],
   watchQuery: [
     async (it) => {
       for await (const result of it.watchQuery((tx) => tx.get("k"))) return result;

@@ -240,7 +240,7 @@ describe("kv.transaction", () => {
       async (tx) => {
         runs++;
         await tx.get("busy");
-        await kv.increment("busy");
+        await kv.outside(() => kv.increment("busy"));
         if (runs === 2) controller.abort();
       },
       { signal: controller.signal },
@@ -254,7 +254,7 @@ describe("kv.transaction", () => {
     const work = kv.transaction(async (tx) => {
       runs++;
       await tx.get("busy");
-      await kv.increment("busy");
+      await kv.outside(() => kv.increment("busy"));
       tx.put("quiet", "1");
     });
     await expect(work).rejects.toMatchObject({

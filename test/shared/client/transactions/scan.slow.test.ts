@@ -153,7 +153,7 @@ describe("its limits and errors", () => {
     const found = await kv.transaction(async (tx) => {
       const [key] = await toArray(tx.scan({ prefix: "p~" }));
       if (key !== undefined) return key;
-      await kv.put("p~a", "1");
+      await kv.outside(() => kv.put("p~a", "1"));
       throw new Error("it is empty");
     });
     expect(found).toBe("p~a");

@@ -5,7 +5,7 @@ import path from "node:path";
 import { afterAll, beforeAll } from "vitest";
 import { open } from "../../../../coordinator/embedded/embedded.ts";
 import { connect, type KvClient, type Transaction } from "../../../../shared/client/client.ts";
-import { untracked } from "../../../../shared/client/warnings/forgotten-tx.ts";
+import { outside } from "../../../../shared/client/context/function-run.ts";
 import { ADMIN, TeamCluster } from "../../../applications/team-cluster.ts";
 import { PATIENT } from "../../../support/patient.ts";
 
@@ -44,7 +44,7 @@ export async function runsBeside(
   let runs = 0;
   await kv.transaction(async (tx) => {
     await read(tx);
-    if (++runs === 1 && write) await untracked(write);
+    if (++runs === 1 && write) await outside(write);
     tx.put("result", "1");
   });
   return runs;

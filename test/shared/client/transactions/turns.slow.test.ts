@@ -2,7 +2,7 @@
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import type { KvClient, Transaction } from "../../../../shared/client/client.ts";
 import { Session } from "../../../../shared/client/connection/session.ts";
-import { untracked } from "../../../../shared/client/warnings/forgotten-tx.ts";
+import { outside } from "../../../../shared/client/context/function-run.ts";
 import { TURN_MS } from "../../../../shared/limits.ts";
 import { timeSource } from "../../../../shared/process/time-source.ts";
 import { TeamCluster } from "../../../applications/team-cluster.ts";
@@ -40,7 +40,7 @@ describe.each(STORES)("on %s", (kind) => {
       let runs = 0;
       const work = async (tx: Transaction): Promise<void> => {
         await tx.get("key");
-        if (++runs === 1) await untracked(() => kv.put("key", "changed"));
+        if (++runs === 1) await outside(() => kv.put("key", "changed"));
         else if (end === "only reads") return;
         else if (end === "throws") throw new Error("the function has failed");
         else if (end === "is aborted") stop.abort();
@@ -83,7 +83,7 @@ describe("a function that outlasts a turn", () => {
     const slow = kv.transaction(
       async (tx) => {
         await tx.get("key");
-        await untracked(() => kv.put("key", "changed"));
+        await outside(() => kv.put("key", "changed"));
         skippedMs += 25 * TURN_MS;
         tx.put("key", "slow");
       },

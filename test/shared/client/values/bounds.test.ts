@@ -87,7 +87,7 @@ test("a transaction runs again after a conflict, but not after a bound that does
   let runs = 0;
   const order = kv.transaction(async (tx) => {
     await tx.get("price");
-    if (++runs === 1) await kv.put("price", "3");
+    if (++runs === 1) await kv.outside(() => kv.put("price", "3"));
     tx.increment("seats", 3, { max: 2 });
   });
   await expect(order).rejects.toMatchObject({ code: "OUT_OF_BOUNDS", message: expect.stringContaining("above 2") });

@@ -50,6 +50,7 @@ type OtherMember =
   | "watch"
   | "live"
   | "watchQuery"
+  | "outside"
   | "lock"
   | "stream"
   | "collection"
