@@ -9,6 +9,9 @@ export const MAGIC_BYTES_MAX = 128;
 export const SERVE_REDIS_FILE =
   "start a redis-server on a copy, as docs/move-from-redis.md shows, and import its URL: ./runtime import redis://127.0.0.1:6390";
 
+const GZIP = "\x1f\x8b";
+const SQLITE = "SQLite format 3\0";
+const ZIP = "PK\x03\x04";
 const REDIS_SNAPSHOT = /^(?:REDIS0|VALKEY)\d{3}/;
 /** An append-only file, or the manifest of several. */
 const REDIS_LOG = /^(?:\*\d+|#TS:\d+)\r\n|^file \S+ seq \d+ type /;
@@ -19,10 +22,10 @@ const REDIS_LOG = /^(?:\*\d+|#TS:\d+)\r\n|^file \S+ seq \d+ type /;
  */
 export function refuseKnownFormats(start: Uint8Array, piped: string): void {
   const magic = String.fromCharCode(...start.subarray(0, MAGIC_BYTES_MAX));
-  if (magic.startsWith("\x1f\x8b")) refuse("compressed with gzip", `unpack it on the way: zcat file.gz | ${piped}`);
-  if (magic.startsWith("SQLite format 3\0"))
+  if (magic.startsWith(GZIP)) refuse("compressed with gzip", `unpack it on the way: zcat file.gz | ${piped}`);
+  if (magic.startsWith(SQLITE))
     refuse("a database of SQLite", "export a table: sqlite3 -json app.db 'select * from users'");
-  if (magic.startsWith("PK\x03\x04"))
+  if (magic.startsWith(ZIP))
     refuse("a spreadsheet or a ZIP archive", "save it as CSV (UTF-8) in the spreadsheet, or unpack it");
   if (REDIS_SNAPSHOT.test(magic)) refuse("a snapshot (RDB) of Redis", SERVE_REDIS_FILE);
   if (REDIS_LOG.test(magic)) refuse("an append-only file of Redis", SERVE_REDIS_FILE);
