@@ -17,7 +17,7 @@ import { tlsServerOptions, withCurrentTls } from "../shared/net/sockets.ts";
 import type { TlsFiles } from "../shared/net/tls-files.ts";
 import { monotonicMs, wallClockMs } from "../shared/process/clock.ts";
 import { openFilesMax } from "../shared/process/system-limits.ts";
-import { PROMETHEUS_CONTENT_TYPE } from "../shared/metrics/prometheus-text.ts";
+import { PROMETHEUS_CONTENT_TYPE } from "../shared/process/metrics.ts";
 import { nodeMetricsText } from "./metrics.ts";
 import type { RunningNode } from "./server.ts";
 

@@ -7,16 +7,8 @@
 import { expiryFamily } from "../../shared/model/certificates.ts";
 import { secretsFamily } from "../../shared/model/secret-problems.ts";
 import type { Credentials } from "../../shared/net/auth.ts";
-import { processMetricsText } from "../../shared/process/metrics.ts";
-import {
-  counter,
-  PROMETHEUS_CONTENT_TYPE,
-  prometheusText,
-  type Family,
-  gauge,
-  histogram,
-  histogramSamples,
-} from "../../shared/metrics/prometheus-text.ts";
+import { processMetricsText, PROMETHEUS_CONTENT_TYPE, prometheusText } from "../../shared/process/metrics.ts";
+import { counter, type Family, gauge, histogram, histogramSamples } from "../../shared/metrics/families.ts";
 import type { MetricsAnswer, NodeStatus, StatusAnswer } from "../../shared/protocol/client-messages.ts";
 import type { OperationStatus } from "../../shared/protocol/rebalance-messages.ts";
 import type { RepairProgress } from "../../shared/protocol/repair-messages.ts";
@@ -43,7 +35,7 @@ export function metricsRoute(backend: Backend, processMetrics: ProcessMetrics, v
         familiesOf(backend, processMetrics, version),
         processMetricsText(),
       ]);
-      return reply.type(PROMETHEUS_CONTENT_TYPE).send(`${prometheusText(families)}${process}`);
+      return reply.type(PROMETHEUS_CONTENT_TYPE).send(`${await prometheusText(families)}${process}`);
     },
   };
 }

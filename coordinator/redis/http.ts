@@ -9,7 +9,7 @@ import { ERRORS } from "../../shared/errors.ts";
 import { CHALLENGE, HttpAuthenticator } from "../../shared/net/http-auth.ts";
 import { opened } from "../../shared/net/listener.ts";
 import { tlsServerOptions, withCurrentTls } from "../../shared/net/sockets.ts";
-import { PROMETHEUS_CONTENT_TYPE, prometheusText } from "../../shared/metrics/prometheus-text.ts";
+import { PROMETHEUS_CONTENT_TYPE, prometheusText } from "../../shared/process/metrics.ts";
 import type { RedisServerOptions } from "./server.ts";
 
 const CONNECTIONS_MAX = 64;
@@ -24,7 +24,7 @@ export async function serveMetrics({ host, port, security, metrics, log }: Metri
   const { tokens, credentials, tlsFiles } = security;
   const { tls } = credentials;
   const holder = `redis ${hostname()}`;
-  const secrets = (): string =>
+  const secrets = (): Promise<string> =>
     prometheusText([ownExpiryFamily(holder, tlsFiles?.report), secretsFamily([[holder, !secretProblemOf(security)]])]);
   const authenticator = new HttpAuthenticator({ tokens, names: [host], log });
   const server = tls ? withCurrentTls(createTlsServer(tlsServerOptions(tls)), tls) : createServer();
@@ -39,8 +39,8 @@ export async function serveMetrics({ host, port, security, metrics, log }: Metri
     } else if (url === "/readyz" && certificate?.ok === false) response.writeHead(503).end(`${certificate.detail}\n`);
     else if (url === "/livez" || url === "/readyz") response.end("ok\n");
     else if (url === "/metrics")
-      metrics().then(
-        (text) => response.writeHead(200, { "content-type": PROMETHEUS_CONTENT_TYPE }).end(secrets() + text),
+      Promise.all([secrets(), metrics()]).then(
+        (texts) => response.writeHead(200, { "content-type": PROMETHEUS_CONTENT_TYPE }).end(texts.join("")),
         (error: unknown) => response.writeHead(500).end(`${String(error)}\n`),
       );
     else response.writeHead(404).end("there are /metrics, /livez and /readyz\n");

@@ -1,7 +1,7 @@
 // The metrics of the Redis port, as Prometheus text.
 import { LatencyHistogram } from "../../shared/metrics/latency-histogram.ts";
-import { processMetricsText } from "../../shared/process/metrics.ts";
-import { counter, prometheusText, gauge, histogram, histogramSamples } from "../../shared/metrics/prometheus-text.ts";
+import { processMetricsText, prometheusText } from "../../shared/process/metrics.ts";
+import { counter, gauge, histogram, histogramSamples } from "../../shared/metrics/families.ts";
 import { isFailure, type Reply } from "./resp.ts";
 
 export interface ClientCounts {
@@ -57,7 +57,7 @@ export class RedisMetrics {
         ...all.flatMap(([command, { durations }]) => histogramSamples(durations.counted(), { command })),
       ),
     ];
-    return `${prometheusText(families)}${await processMetricsText()}`;
+    return `${await prometheusText(families)}${await processMetricsText()}`;
   }
 }
 

@@ -1,7 +1,7 @@
 // TLS certificate reports, and the expiry warnings made from them for `status`, the log and the
 // metrics. net/tls-files.ts reads the files.
 
-import { type Family, gauge } from "../metrics/prometheus-text.ts";
+import { type Family, gauge } from "../metrics/families.ts";
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;

@@ -1,7 +1,7 @@
 // Secrets with which a running process could not start or join again, for `status` and the metrics.
 // net/security.ts finds them.
 
-import { type Family, gauge } from "../metrics/prometheus-text.ts";
+import { type Family, gauge } from "../metrics/families.ts";
 
 /** Three paths, and a reason. */
 const PROBLEM_CHARS_MAX = 2_048;
