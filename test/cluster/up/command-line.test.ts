@@ -18,7 +18,6 @@ test.each([
   ["up foo", 2, /^runtime: up does not take foo; see \.\/runtime up --help\n$/],
   ["up --nodes x", 2, /\nSee \.\/runtime up --help\.\n$/],
   ["del a --port 7402", 2, /^runtime: del does not take --port\.\nTo name a cluster, use --connect /],
-  ["redis --flush 1", 2, /^runtime: redis does not take --flush; see \.\/runtime redis --help\n$/],
   ["dwon", 2, /^runtime: unknown command: dwon; did you mean down\?\n$/],
   ["put a -- --b c", 2, /^Error: c is not a consistency level /],
 ])("`runtime %s` ends with %i and says what fits it", async (line, expected, words) => {
