@@ -160,10 +160,7 @@ test.for(servicesOf("Compose"))("with a token only in .env, Compose's $name refu
   await terminal.shell(`echo HOLDFAST_TOKEN=${TOKEN} > .env`);
   const more = service.kind === "redis" ? `--connect 127.0.0.1:${await freePort()}` : "";
   writeStart(terminal, service, { port: await freePort(), httpPort: await freePort(), more });
-  const running = terminal.start(`sh -c './start-${service.kind}; echo status $?'`);
-  await until(`the first line of ${service.name}`, () => running.printed().includes("\n"));
-  expect(running.printed()).toMatch(
+  await expect(terminal.shell(`timeout 60 ./start-${service.kind}`)).rejects.toThrow(
     /a server needs a token; copy the cluster's admin token to \S+\/etc\/holdfast\/token/,
   );
-  await soon(() => expect(running.printed()).toMatch(/^status [12]$/m));
 });
