@@ -22,6 +22,7 @@ export const EDITS: readonly Edit[] = [];
 
 /** Commands, options and exports that the reference has named. */
 export const REMOVALS: readonly Removal[] = [
+  { step: "`NODE_ENV` has no effect on the library", names: ["Environment variables NODE_ENV"] },
   { step: "`tx.commit()` is gone", names: ["tx.commit"] },
   { step: "The constructors of `KvClient` and `TestCluster` are private", names: ["new TestCluster"] },
   { step: "Import the type `Found`", names: ["Deleted"] },
