@@ -104,8 +104,9 @@ export class Callers {
   admit(client: number, line: Fields): Grant | undefined {
     const caller = this.#apps.size === 0 ? undefined : this.#apps.get(client);
     if (caller?.refusal) throw caller.refusal;
+    const presentsAppToken = caller !== undefined && caller.grant === undefined;
     const grant = caller && (caller.grant ?? this.#authenticate(caller));
-    const tooOld = line["op"] === "hello" && refusalOfOldClient(line, grant !== undefined);
+    const tooOld = line["op"] === "hello" && refusalOfOldClient(line, presentsAppToken);
     if (tooOld) throw this.expel(client, tooOld);
     if (grant) checkOperation(this.#port, grant, line);
     return grant;
