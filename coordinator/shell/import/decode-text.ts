@@ -77,7 +77,7 @@ class TextReader {
     if (nul >= 0)
       throw this.#refusal(
         "there is a NUL character",
-        "for UTF-16 without a byte-order mark, use --encoding utf-16le or --encoding utf-16be",
+        "remove it, or for UTF-16 without a byte-order mark, use --encoding utf-16le or --encoding utf-16be",
       );
     if (whole === undefined) throw this.#invalid();
   }
