@@ -18,8 +18,10 @@ interface Example {
 }
 
 test("a transfer, a unique index, a stock and invoices survive a failover", async () => {
-  const blocks = codeBlocks({ path: PAGE, text: fs.readFileSync(PAGE, "utf8") }).map(({ text }) => text);
-  expect(blocks).toHaveLength(4);
+  const blocks = codeBlocks({ path: PAGE, text: fs.readFileSync(PAGE, "utf8") })
+    .map(({ text }) => text)
+    .filter((text) => !text.includes("import type")); // it needs a compiler: examples.test.ts runs it
+  expect(blocks).toHaveLength(5);
   const cluster = await ClusterProcess.start({ nodes: 1, coordinators: 2 });
   const kv = await connect(cluster.addresses, PATIENT);
   const leader = await cluster.leader();
@@ -33,7 +35,7 @@ test("a transfer, a unique index, a stock and invoices survive a failover", asyn
     return lines;
   });
   await cluster.killCoordinator(leader);
-  expect(await Promise.all(printed)).toEqual([["70"], ["user:7"], ["bob OUT_OF_BOUNDS"], ["1,2,3"]]);
+  expect(await Promise.all(printed)).toEqual([["70"], [], ["user:7"], ["bob OUT_OF_BOUNDS"], ["1,2,3"]]);
   expect(await cluster.leader()).not.toBe(leader);
   expect((await kv.get("balance:bob"))?.text()).toBe("30");
   await kv.close();

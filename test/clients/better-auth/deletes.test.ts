@@ -1,7 +1,6 @@
 // Deletes beyond one commit, and foreign keys.
 import { describe, expect, test } from "vitest";
 import { KvError } from "../../../shared/errors.ts";
-import { outside } from "../../../shared/client/context/function-run.ts";
 import { ANY, kv, otherClient } from "../../shared/client/collections/users.ts";
 import { toArray } from "../../support/to-array.ts";
 import { HAS_PACKAGES } from "../packages.ts";
@@ -98,7 +97,7 @@ describe.skipIf(!HAS_PACKAGES)("deletes", () => {
     const records = otherClient().collection("auth.session", { schema: ANY as never });
     using _ = beforeCommits(async (commit) => {
       // Like a sign-in that was already on its way, this waits for no reservation.
-      if (commit <= 6) await outside(() => records.insert({ userId: id } as never));
+      if (commit <= 6) await records.insert({ userId: id } as never);
       if (!(await kv.get(`auth.user::record:${id}`))) throw new Error("the process has died");
     });
     await app.adapter.delete({ model: "user", where: whereOf({ id }) });
@@ -108,7 +107,7 @@ describe.skipIf(!HAS_PACKAGES)("deletes", () => {
   test.for(["before", "after"])("restrict sees a child that is created %s the last list", async (when) => {
     const [app, other] = [await withNotes("restrict"), await withNotes("restrict", otherClient())];
     const { id } = await app.signUp("ann");
-    const addNote = (): Promise<unknown> => outside(() => other.create("note", { userId: id }));
+    const addNote = (): Promise<unknown> => other.create("note", { userId: id });
     using _ = beforeCommits(() => when === "after" && addNote());
     const deleted = app.adapter.transaction(async (adapter) => {
       await adapter.delete({ model: "user", where: whereOf({ id }) });
@@ -139,7 +138,7 @@ describe.skipIf(!HAS_PACKAGES)("deletes", () => {
   test("a sign-in fails if its user is deleted before its commit", async () => {
     const [app, other] = [await Application.start(kv), await Application.start(otherClient())];
     const { headers } = await app.signUp("ann");
-    using _ = beforeCommits(() => outside(() => other.call("deleteUser", { body: {}, headers })));
+    using _ = beforeCommits(() => other.call("deleteUser", { body: {}, headers }));
     await expect(app.signIn("ann")).rejects.toThrow("session.userId refers to a record of user that does not exist");
     expect(await app.count("session")).toBe(0);
   });

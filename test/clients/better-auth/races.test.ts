@@ -1,6 +1,5 @@
 // Concurrent requests. Better Auth has a lock for tokens within an instance, so these use several.
 import { describe, expect, test } from "vitest";
-import { outside } from "../../../shared/client/context/function-run.ts";
 import { kv, otherClient } from "../../shared/client/collections/users.ts";
 import { HAS_PACKAGES } from "../packages.ts";
 import { Application, cookiesOf, credentials, importAuth, plugin, times, whereOf } from "./application.ts";
@@ -90,7 +89,7 @@ test.skipIf(!HAS_PACKAGES)("a sign-up that wins in its second run sends one mail
   const newer = await Application.start(otherClient(), { plugins: [await plugin("username")] });
   let runs = 0;
   // The new index conflicts with each write of a user that has begun.
-  using _ = beforeCommits(() => ++runs === 1 && outside(() => newer.signUp("bob")));
+  using _ = beforeCommits(() => ++runs === 1 && newer.signUp("bob"));
   const response = await app.call<Response>("signUpEmail", { body: credentials("ann"), asResponse: true });
   expect([runs, app.mails.length, response.headers.getSetCookie().length]).toEqual([2, 1, 1]);
   expect(await app.userOf({ headers: cookiesOf(response) })).toMatchObject({ name: "ann" });

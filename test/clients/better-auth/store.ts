@@ -19,7 +19,7 @@ export function beforeCommits(step: (commit: number) => unknown, client = kv): D
   return vi.spyOn(client, "transaction").mockImplementation((work, options) =>
     transaction(async (tx: Transaction) => {
       const result = await work(tx);
-      await step(++commits);
+      await client.outside(() => step(++commits));
       return result;
     }, options),
   );

@@ -2,7 +2,6 @@
 import { describe, expect, test, vi } from "vitest";
 import { Priority, reservationKey } from "../../../shared/client/adapters/better-auth/priority.ts";
 import { CLIENT_INTERNALS } from "../../../shared/client/requests/client-internals.ts";
-import { outside } from "../../../shared/client/context/function-run.ts";
 import { kv, otherClient } from "../../shared/client/collections/users.ts";
 import { runsBeside } from "../../shared/client/transactions/stores.ts";
 import { toArray } from "../../support/to-array.ts";
@@ -17,7 +16,7 @@ async function signUp() {
   const { id } = await app.signUp("ann");
   const [key = ""] = await toArray(kv.scan({ prefix: "auth.user::record:" }));
   const text = (await kv.get(key))!.text();
-  return { app, id, key, text, rewrite: () => outside(() => otherClient().put(key, text)) };
+  return { app, id, key, text, rewrite: () => otherClient().put(key, text) };
 }
 
 describe.skipIf(!HAS_PACKAGES)("beside a turn", () => {
@@ -28,7 +27,7 @@ describe.skipIf(!HAS_PACKAGES)("beside a turn", () => {
     using calls = vi.spyOn(finder.session!, "call");
     const reserved: boolean[] = [];
     using _ = beforeCommits(async (commit) => {
-      reserved.push((await outside(() => kv.get(reservationKey("user", id)))) !== null);
+      reserved.push((await kv.get(reservationKey("user", id))) !== null);
       if (commit <= 2) await rewrite();
     });
     await app.adapter.update({ model: "user", where: whereOf({ id }), update: { name: "Ann" } });
