@@ -71,7 +71,7 @@ describe.skipIf(!HAS_PACKAGES || !HAS_REDIS)("BullMQ (needs redis-server, and te
     const clients = kvs.slice(0, program.clients).map((kv) => withBackend(bullmqBackend(kv)));
     const sides = {
       redis: new Side(onRedis as never, names, program.worker),
-      holdfast: new Side({ clients, connection: {}, lastEventId: "$" }, names, program.worker),
+      holdfast: new Side({ clients, kvs, connection: {}, lastEventId: "$" }, names, program.worker),
     };
     try {
       await Promise.all([sides.redis.open(), sides.holdfast.open()]);

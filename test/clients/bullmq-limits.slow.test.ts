@@ -97,7 +97,8 @@ test.each([255, 1_023])("a job from a transaction, with %i KiB of data, can fail
   const { queue, take } = start(`wide${kib}`);
   const data = { text: "x".repeat(kib * KIB), list: [null, 1e21] };
   const atomic = kv.atomic();
-  addJob(atomic, queue, "job", data, { attempts: 2, note: "x".repeat(255 * KIB) });
+  const options = { attempts: 2, note: "x".repeat(255 * KIB) };
+  addJob(atomic, queue, "job", data, options);
   await atomic.commit();
   await (await take()).moveToFailed(new Error("\u0001".repeat(10_000)), TOKEN, false);
   const job = await take();

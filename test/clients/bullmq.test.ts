@@ -89,7 +89,6 @@ describe("holdfast/bullmq", () => {
       addJob(tx, queue, "send", { order: 2 }, { delay: 60_000 });
     });
     expect(await queue.getJobCounts("waiting", "delayed")).toEqual({ waiting: 1, delayed: 1 });
-    expect(() => addJob(kv.atomic(), queue, "send", {}, { jobId: "x" })).toThrow("addJob does not take jobId");
 
     const done: (string | undefined)[] = [];
     await start(new bull.Worker("orders", async (job) => done.push(job.id), OPTIONS));

@@ -104,6 +104,16 @@ export const CALLS = {
   add: call({ weight: 10 }, newJob(values.jobOptions), ({ queue }, { data, opts }) =>
     queue.add("job", textOf(data), opts),
   ),
+  addInTransaction: call(
+    { weight: 4 },
+    fc.array(newJob(values.transactionOptions), { minLength: 1, maxLength: 2 }),
+    ({ side, client, queue }, jobs) =>
+      side.addTogether(
+        client,
+        queue,
+        jobs.map(({ data, opts }) => ["job", textOf(data), opts]),
+      ),
+  ),
   take: call({ weight: 14 }, none, take),
   complete: call({ weight: 6, states: active }, fc.tuple(completion, token), async ({ job }, [args, lock]) =>
     fetched(await (await job()).moveToCompleted(textOf(args.result), lock, args.fetchNext)),

@@ -1,6 +1,8 @@
 // One side of the comparison: BullMQ's classes on one backend, for the queues of one program.
 import { createHash } from "node:crypto";
 import type * as Bull from "bullmq";
+import { addJob } from "../../../shared/client/adapters/bullmq.ts";
+import type { KvClient } from "../../../shared/client/client.ts";
 import type { BullMq, Closable } from "../bullmq.ts";
 import type { Options } from "./values.ts";
 
@@ -15,6 +17,8 @@ export type State = (typeof STATES)[number];
 export interface Backend {
   /** The classes of each client */
   readonly clients: readonly BullMq[];
+  /** What each client stores in. Redis has none. */
+  readonly kvs?: readonly KvClient[];
   readonly connection: object;
   /** Where a listener starts. */
   readonly lastEventId: string;
@@ -68,6 +72,20 @@ export class Side {
     const index = client % clients.length;
     const { Queue } = clients[index] as BullMq;
     return this.#part(`queue ${index} ${queue}`, () => new Queue(this.nameOf(queue), { connection }) as Bull.Queue);
+  }
+
+  /** Adds the jobs in one transaction, or on Redis one after another. @returns their ids */
+  async addTogether(
+    client: number,
+    queue: Bull.Queue,
+    jobs: readonly Parameters<Bull.Queue["add"]>[],
+  ): Promise<unknown> {
+    const { kvs, clients } = this.#backend;
+    const kv = kvs?.[client % clients.length];
+    if (kv) return await kv.transaction((tx) => jobs.map((job) => addJob(tx, queue, ...job)));
+    const ids: unknown[] = [];
+    for (const job of jobs) ids.push((await queue.add(...job)).id);
+    return ids;
   }
 
   worker(client: number, queue: number): Bull.Worker {

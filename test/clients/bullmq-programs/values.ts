@@ -101,6 +101,11 @@ export const jobOptions = some({
   timestamp: rarely(20, one<unknown>(1e12, "1000000000001")),
 });
 
+/** With an id, because `addJob` does not number its jobs. Without `sizeLimit`, which would fail them all. */
+export const transactionOptions = fc
+  .tuple(jobOptions, one(...IDS[2], "x:y:z", "007"))
+  .map(([options, jobId]): Options => ({ ...options, sizeLimit: null, jobId }));
+
 export const deduplicatedOptions = some({
   ...DELAYED,
   delay: rarely(2, delay),

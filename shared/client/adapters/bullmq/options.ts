@@ -4,6 +4,7 @@
 // BullMQ checks few of its options. On Redis, a number may come as text, and null means "not set".
 // The functions at the end give such values the same meaning here.
 
+import { badRequest } from "../../../errors.ts";
 import { isObject } from "../../../json.ts";
 import type { JobOptions } from "./store/schema.ts";
 
@@ -44,6 +45,21 @@ export interface MinimalJob {
 }
 
 export type Fields = Readonly<Record<string, unknown>>;
+
+/**
+ * Checks the option `jobId` as `queue.add` does, with BullMQ's own messages.
+ * @returns undefined if the job has no id of its own
+ * @throws KvError BAD_REQUEST
+ */
+export function customIdOf(jobId: unknown): string | undefined {
+  if (jobId === undefined || jobId === null || jobId === "") return undefined;
+  if (typeof jobId !== "string") throw badRequest(`jobId must be a string, not ${typeof jobId}`);
+  if (jobId === "0" || jobId.startsWith("0:")) throw badRequest("JobId cannot be '0' or start with '0:'");
+  if (String(Number.parseInt(jobId, 10)) === jobId) throw badRequest("Custom Id cannot be integers");
+  // BullMQ lets three parts pass, which its repeatable jobs have.
+  if (![1, 3].includes(jobId.split(":").length)) throw badRequest("Custom Id cannot contain :");
+  return jobId;
+}
 
 /** @returns `otherwise` for anything that is neither a number nor the text of one */
 export function numberOf(value: unknown, otherwise = 0): number {

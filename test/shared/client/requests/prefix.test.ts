@@ -105,7 +105,7 @@ const ATOMIC: Uses<Atomic> = {
   add: [(it) => it.check("k", null).add(app.stream("k"), 1).commit(), "CONDITION_FAILED k"],
   commit: [(it) => it.put("k2", "1").commit(), written],
 };
-const TRANSACTION: Uses<Transaction> = {
+const TRANSACTION: Uses<Pick<Transaction, keyof Transaction & string>> = {
   scan: [(it) => (it.put("k~1", "1"), it.scan({ prefix: "k~" }).next()), { done: false, value: "k~1" }],
   get: [(it) => it.get("k"), entry],
   put: [(it) => it.put("k", "2"), undefined],

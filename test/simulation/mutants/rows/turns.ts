@@ -35,11 +35,7 @@ export const TURNS: Table = {
     ["T17-backoff", "++this.#lossesInTurn < LOSSES_IN_TURN_MAX", "true"],
   ],
   "shared/client/transactions/transaction.ts": [
-    [
-      "T17-checks",
-      "of <<this.#reads.byKey>>) atomic.check",
-      "(this.#turn?.committing(0) === false ? [] : this.#reads.byKey)",
-    ],
+    ["T17-checks", "of <<stored>>) atomic.check", "(this.#turn?.committing(0) === false ? [] : stored)"],
     ["T17-blind", "if (<<hasRead>> &&", "true"],
   ],
   "shared/client/requests/retries/retry-conflicts.ts": [

@@ -1,5 +1,6 @@
 // Creates and deletes job records within a transaction, for the other operations.
 
+import { randomUUID } from "node:crypto";
 import { merged } from "../../../../merged.ts";
 import { isJobError } from "../errors.ts";
 import { attachToParent, detachFromParent, type Ready, wakeParent } from "./flows.ts";
@@ -73,14 +74,13 @@ export async function storeJob(tx: Tx, queue: QueueState, added: NewJob, isDelay
   emitState(tx, queue, id, record.place);
 }
 
+/** A put within the application's own transaction. */
+export type JobWrite = readonly [key: string, value: unknown, ttlMs?: number];
+
 /** The writes that add a job within the application's own transaction. */
-export function newJobKeys(
-  queueKey: string,
-  id: string,
-  job: JobJson,
-): readonly (readonly [key: string, value: unknown, ttlMs?: number])[] {
+export function newJobKeys(queueKey: string, id: string, job: JobJson): readonly JobWrite[] {
   checkDetails(job);
-  const largeData = storedBytes(job.data) > INLINE_BYTES_MAX ? largeName(id) : undefined;
+  const largeData = storedBytes(job.data) > INLINE_BYTES_MAX ? largeName(randomUUID()) : undefined;
   const record = newRecord(largeData === undefined ? { id, job } : { id, job: { ...job, data: "" }, largeData });
   const events = [
     { event: "added", jobId: id, name: job.name },
@@ -90,11 +90,22 @@ export function newJobKeys(
   ];
   const start = keyPrefix(queueKey);
   return [
-    [`${start}job/${id}`, record],
+    // As plain JSON: `queue.add` takes options that `putJson` refuses, such as a `priority` of NaN.
+    [`${start}job/${id}`, JSON.parse(JSON.stringify(record))],
     [start + record.place, ""],
     ...(largeData === undefined ? [] : [[start + largeKey(largeData), JSON.parse(job.data) as unknown] as const]),
-    [`${start}event/${nextOrder()}/${id}`, { events, put: [record.place] } satisfies EventRecord, EVENT_TTL_MS],
+    eventWrite(queueKey, { events, put: [record.place] }),
   ];
+}
+
+/** What stands in for `newJobKeys` if the queue has a job with that id. */
+export function duplicateKeys(queueKey: string, id: string): readonly JobWrite[] {
+  return [eventWrite(queueKey, { events: [{ event: "duplicated", jobId: id }] })];
+}
+
+/** A random name stands in for the process. A job's id may have slashes, which would split the key. */
+function eventWrite(queueKey: string, record: EventRecord): JobWrite {
+  return [`${keyPrefix(queueKey)}event/${nextOrder()}/${randomUUID()}`, record, EVENT_TTL_MS];
 }
 
 function newRecord({ id, job, hasChildren, largeData }: NewJob, isDelayed?: boolean): JobRecord {
