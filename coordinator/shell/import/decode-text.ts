@@ -10,9 +10,12 @@ import { MAGIC_BYTES_MAX, refuseKnownFormats } from "./not-text.ts";
 const PIECE_BYTES_MAX = 64 * 1024;
 const LINE_FEED = 0x0a;
 const LINE_ENDS = /\r\n?|\n/g;
+const NOT_ASCII = /\P{ASCII}/u;
 
 const CONVERT =
   "save it as UTF-8, or convert it from its encoding, such as WINDOWS-1252 or GBK: iconv -f <encoding> -t UTF-8 old > new";
+const MIXED =
+  "correct that line, because the text before it is UTF-8. Use --encoding only if the whole file has another encoding";
 const MARK_DECIDES = "its byte-order mark overrides --encoding, so correct that line, or save the file as UTF-8";
 
 /**
@@ -56,6 +59,8 @@ class TextReader {
   readonly #hint: string | undefined;
   #line = 1;
   #endsWithReturn = false;
+  /** Whether the text so far has a character that another encoding would read differently. */
+  #hasNonAscii = false;
 
   constructor({ decoderFor, encodingName, hasMark }: typeof Decode, start: Uint8Array, importer?: Importer) {
     this.#decoder = decoderFor(start, importer?.options["encoding"]);
@@ -73,6 +78,7 @@ class TextReader {
     const nul = text.indexOf("\0");
     const valid = nul < 0 ? text : text.slice(0, nul);
     this.#countLines(valid);
+    this.#hasNonAscii ||= NOT_ASCII.test(valid);
     yield valid;
     if (nul >= 0)
       throw this.#refusal(
@@ -99,8 +105,9 @@ class TextReader {
   }
 
   #invalid(condition = ""): UsageError {
-    const hint = `${condition}name its encoding, as in ${ENCODING_EXAMPLES}`;
-    return this.#refusal(`the text is not valid ${this.#name}`, hint);
+    const isMixed = this.#hasNonAscii && this.#decoder.encoding === "utf-8";
+    const hint = isMixed ? MIXED : `name its encoding, as in ${ENCODING_EXAMPLES}`;
+    return this.#refusal(`the text is not valid ${this.#name}`, condition + hint);
   }
 
   #refusal(what: string, hint: string): UsageError {

@@ -62,6 +62,13 @@ test("a file with a mark is not advised an option that the mark overrides", asyn
   expect(errors).toMatch(/:2: the text is not valid UTF-8 .*its byte-order mark overrides --encoding/);
 });
 
+test("a UTF-8 file with one foreign line is not advised a code page, which would garble the rest", async () => {
+  const utf8 = UTF_8.encode(`key,value\na,${UTF_8.word}\n${"b,1\n".repeat(20_000)}`);
+  const { errors } = await importOf(Buffer.concat([utf8, WESTERN.encode(`c,${WESTERN.word}\n`)]));
+  expect(errors).toMatch(/:20003: the text is not valid UTF-8 .*correct that line.*--encoding/);
+  expect(errors).not.toContain("windows-1252");
+});
+
 test("the command that unpacks a file keeps the options", async () => {
   const { errors } = await importOf(gzipSync("key,value\n"), "--if-absent", "--encoding", "cp1251");
   expect(errors).toContain("zcat file.gz | ./runtime import - --if-absent --encoding cp1251");
