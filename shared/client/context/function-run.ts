@@ -5,7 +5,7 @@
 // in the function's context, and that request would lose its write, or read an uncommitted value.
 //
 // The library uses its own public methods. So its work runs `outside` wherever a function can start
-// it without a refusal: reads with `tx`, locks, `prepare`, watches, adapters, and the pages of a loop.
+// it unrefused: reads with `tx`, locks, `prepare`, watches, adapters, and a loop's pages.
 //
 // Before Node.js 24, an enabled AsyncLocalStorage slows down each `await` in the process. So it is
 // disabled whenever no function runs.
