@@ -4,6 +4,7 @@ import { describe, expect, test } from "vitest";
 import { Coordinator } from "../../coordinator/core/coordinator.ts";
 import { AssertionError } from "../../shared/assert.ts";
 import type { Incarnation, OwnerId } from "../../shared/model/record.ts";
+import { HELLO } from "../../shared/protocol/version.ts";
 import { StorageNode } from "../../storage-node/core/node.ts";
 import { MemoryDisk, MemoryEngine } from "../support/engine/memory-engine.ts";
 
@@ -40,14 +41,14 @@ function coordinator(): (line: Line) => readonly object[] {
     );
 }
 
-/** A request with a field that throws when it is read. */
+/** A request with fields that throw when they are read: one for each server's parser. */
 function throwing(error: Error): Line {
-  return {
-    id: 7,
-    get op(): string {
+  const field = {
+    get(): never {
       throw error;
     },
   };
+  return Object.defineProperties({ id: 7, ...HELLO }, { cluster: field, compact: field });
 }
 
 describe.each([
