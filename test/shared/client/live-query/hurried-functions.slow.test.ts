@@ -212,3 +212,18 @@ test("a transaction has the effects and results of its calls in a row, or fails 
   });
   await fc.assert(property, { numRuns: LONG ? 3_000 : 300 });
 });
+
+test("joins in a Promise.all have the effects and results of their calls in a row", async () => {
+  let sites = 0;
+  const anyJoin = withTx.map((what): Call => ({ ...what, way: "caught", service: "joined" }));
+  const property = fc.asyncProperty(fc.array(anyJoin, { minLength: 2, maxLength: 5 }), async (calls) => {
+    const [site, twin] = [await siteOf(kv.prefix(`${sites++}:`)), await siteOf(kv.prefix(`${sites++}:`))];
+    for (const { map } of [site, twin]) map.close();
+    const page = await site.kv.transaction((tx) =>
+      Promise.all(calls.map((call) => makeInService(site, call, tx).catch(() => undefined))),
+    );
+    expect(page).toEqual(await runSerially(twin, calls));
+    expect(await stateOf(site)).toEqual(await stateOf(twin));
+  });
+  await fc.assert(property, { numRuns: LONG ? 1_000 : 100 });
+});

@@ -35,6 +35,20 @@ test("a service commits by itself without tx, and with the outer transaction oth
   expect(await stored("")).toEqual({ balance: "6" });
 });
 
+test("joins in a Promise.all run one after another, also nested ones, so none loses an update", async () => {
+  const twice = (tx: Transaction): Promise<unknown> =>
+    kv.transaction((own) => Promise.all([deposit(10, own), deposit(20, own)]), { tx });
+  const results = await kv.transaction((tx) => Promise.all([deposit(1, tx), twice(tx), deposit(2, tx)]));
+  expect(results).toEqual([1, [11, 31], 33]);
+  expect(await stored("")).toEqual({ balance: "33" });
+});
+
+test("a join from kv.outside is refused while another one runs", async () => {
+  const failing = kv.transaction((tx) => Promise.all([deposit(1, tx), kv.outside(() => deposit(2, tx))]));
+  await expect(failing).rejects.toThrow("is still running: await it");
+  expect(await stored("")).toEqual({});
+});
+
 test("a conflict on its reads runs the outer function again", async () => {
   await Promise.all(Array.from({ length: 10 }, () => kv.transaction((tx) => deposit(1, tx))));
   expect(await stored("")).toEqual({ balance: "10" });
