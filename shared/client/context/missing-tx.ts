@@ -7,14 +7,15 @@ import { currentRuns } from "./function-run.ts";
 
 const IN_LOOP = "make the call in the loop over the results";
 const BEFORE_OR_AFTER = "make the call before or after the transaction";
+const IN_PARTITION = "which needs a partition key, as in cart:ann~";
 const ITERATE = "use iterate(index, where, { tx })";
 
 const READS = {
   "kv.get": "use tx.get(key)",
   "kv.getMany": "use Promise.all(keys.map((key) => tx.get(key)))",
-  "kv.scan": "use tx.scan({ prefix })",
-  "kv.scanPage": "use tx.scan({ prefix, limit })",
-  "kv.count": "count the keys of tx.scan({ prefix })",
+  "kv.scan": `use tx.scan({ prefix }), ${IN_PARTITION}`,
+  "kv.scanPage": `use tx.scan({ prefix, limit }), ${IN_PARTITION}`,
+  "kv.count": `count the keys of tx.scan({ prefix }), ${IN_PARTITION}`,
   "kv.transaction": "use kv.transaction(work, { tx })",
   "stream.read": "read the stream outside of the function",
   get: "use get(id, { tx })",
@@ -29,15 +30,15 @@ const READS = {
 } as const;
 
 const WRITES = {
-  "kv.put": "use tx.put(key, value)",
-  "kv.putJson": "use tx.putJson(key, value)",
-  "kv.putMany": "use tx.put(key, value) for each key",
-  "kv.append": "use tx.get(key) and tx.put(key, value)",
+  "kv.put": "use tx.put(key, value, options)",
+  "kv.putJson": "use tx.putJson(key, value, options)",
+  "kv.putMany": "use tx.put(key, value, options) for each key",
+  "kv.append": "use tx.get(key) and tx.put(key, value, { keepTtl: true })",
   "kv.expire": "use tx.get(key) and tx.put(key, value, { ttlMs })",
-  "kv.increment": "use tx.increment(key, by)",
-  "kv.delete": "use tx.delete(key)",
+  "kv.increment": "use tx.increment(key, by, options)",
+  "kv.delete": "use tx.delete(key, options)",
   "kv.deleteMany": "use tx.delete(key) for each key",
-  "kv.deletePrefix": "use tx.delete(key) for each key of tx.scan({ prefix })",
+  "kv.deletePrefix": `use tx.delete(key) for each key of tx.scan({ prefix }), ${IN_PARTITION}`,
   "kv.atomic": "use tx.get(key) for its checks, and tx.put(key, value) for its changes",
   "stream.add": "use tx.add(stream, value)",
   "stream.delete": BEFORE_OR_AFTER,
@@ -45,6 +46,7 @@ const WRITES = {
   "queue.addBulk": "use addJob(tx, queue, name, data) for each job",
   "queue.upsertJobScheduler": BEFORE_OR_AFTER,
   "flowProducer.add": BEFORE_OR_AFTER,
+  "a change of a queue": "make the call after the commit",
   insert: "use insert(record, { tx })",
   insertMany: "use insert(record, { tx }) for each record",
   put: "use put(record, { tx })",
@@ -68,6 +70,8 @@ const UNFOLLOWED = {
 } as const;
 
 const REMEDIES = { ...READS, ...WRITES, ...UNFOLLOWED };
+/** `tx` has the prefix of the client that has begun the transaction. */
+const WHOLE_KEY = "If the call has a longer prefix than the transaction, add the rest to the key. ";
 const ESCAPE =
   "If the call is meant to be separate, or comes from a queue, timer or loader that other requests share, " +
   "wrap it in kv.outside(() => …)";
@@ -86,7 +90,8 @@ export function checkIsOutside(connection: object | undefined, call: PublicCall,
   const name = collection === undefined ? call : `${collection}.${call}`;
   const owner = run.isLiveQuery ? "watchQuery" : "a transaction";
   const remedy = run.isLiveQuery && call in WRITES ? IN_LOOP : REMEDIES[call];
-  const error = badRequest(`the function of ${owner} uses ${name} without its tx: ${remedy}. ${ESCAPE}`);
+  const hints = (call.startsWith("kv.") && remedy.includes("tx.") ? WHOLE_KEY : "") + ESCAPE;
+  const error = badRequest(`the function of ${owner} uses ${name} without its tx: ${remedy}. ${hints}`);
   run.fail(error);
   throw error;
 }

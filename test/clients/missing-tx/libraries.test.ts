@@ -168,7 +168,7 @@ test("a BullMQ worker shares its client with transactions, and runs its own", as
   // A promotion wakes the worker from within a function, which lasts until all jobs have ended.
   const delayed = await orders.add("order", 0, { delay: 3_600_000 });
   const promoting = kv.transaction(async () => {
-    await delayed.promote();
+    await kv.outside(() => delayed.promote());
     await until("all jobs have ended", () => ends.length >= REQUESTS);
   });
   await times(REQUESTS - 1, (at) => kv.transaction((tx) => addJob(tx, orders, "order", at + 1)));

@@ -147,6 +147,28 @@ describe.for(Object.entries(RUNS))("in the function of %s", ([owner, run]) => {
     expect(await queue.count()).toBe(1);
   });
 
+  test("other changes of a queue or a job are refused, because no abort could undo them", async () => {
+    const queue = queueOf(kv);
+    const job = await queue.add("remind", {}, { delay: HOUR_MS });
+    const changes = [
+      () => queue.remove(job.id!),
+      () => job.remove(),
+      () => job.updateData({ to: "Ann" }),
+      () => job.changePriority({ priority: 1 }),
+      () => job.changeDelay(1),
+      () => job.promote(),
+      () => queue.promoteJobs(),
+      () => queue.retryJobs(),
+      () => queue.pause(),
+      () => queue.drain(true),
+      () => queue.clean(0, 10, "delayed"),
+      () => queue.removeJobScheduler("daily"),
+    ];
+    for (const change of changes)
+      await expect(run(ignoring(change)), String(change)).rejects.toMatchObject(refusalOf("a change of a queue"));
+    expect([await queue.getDelayedCount(), await queue.isPaused()]).toEqual([1, false]);
+  });
+
   test("the adapters for caches, sessions, rate limits and storage work", async () => {
     const [cache, sessions, limits] = [new KeyvStore(kv), new SessionStore(kv), new RateLimitStore(kv)];
     const storage = storageDriver(kv);
@@ -214,6 +236,9 @@ test("a refusal says what to write instead, and shows no key or value", async ()
     "wrap it in kv.outside(() => …)";
   await expect(kv.transaction(() => site.users.update("secret", {}))).rejects.toThrow(
     `the function of a transaction uses users.update without its tx: use update(id, patch, { tx }). ${escape}`,
+  );
+  await expect(kv.transaction(() => kv.prefix("acme:").put("plan", "1"))).rejects.toThrow(
+    "use tx.put(key, value, options). If the call has a longer prefix than the transaction, add the rest to the key. ",
   );
   await expect(RUNS.watchQuery(() => kv.put("secret", "secret"))).rejects.toThrow(
     `the function of watchQuery uses kv.put without its tx: make the call in the loop over the results. ${escape}`,
