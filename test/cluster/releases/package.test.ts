@@ -65,9 +65,10 @@ function install(name: string, from: string): string {
  */
 function linkPackages(): void {
   const from = path.join(ROOT, "node_modules");
-  mkdirSync(path.join(project, "node_modules", "@types"));
   for (const name of [...Object.keys(manifest().dependencies), "@types/node"]) {
-    symlinkSync(path.join(from, name), path.join(project, "node_modules", name));
+    const link = path.join(project, "node_modules", name);
+    mkdirSync(path.dirname(link), { recursive: true });
+    symlinkSync(path.join(from, name), link);
   }
 }
 
