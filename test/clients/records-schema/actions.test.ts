@@ -33,7 +33,8 @@ const USER: Readonly<Record<Library, string>> = {
 describe.skipIf(!HAS_PACKAGES)("import", () => {
   test.for(DIALECTS)("each export fills an empty collection: $library, $form", async (dialect) => {
     for (const [name, input] of Object.entries(EXPORTS)) {
-      const { errors } = await runWith(inForm(dialect, USER[dialect.library]), "import -", input);
+      const command = name === "EXCEL" ? "import - --encoding windows-1252" : "import -";
+      const { errors } = await runWith(inForm(dialect, USER[dialect.library]), command, input);
       expect(await stored(), `${name}: ${errors}`).toEqual(RECORDS);
       await Promise.all(RECORDS.map(({ id }) => users.delete(id)));
     }
@@ -51,8 +52,8 @@ describe.skipIf(!HAS_PACKAGES)("import", () => {
   test("a spreadsheet's file loads exactly, or is refused, although the schema would coerce anything", async () => {
     const schema = zod(`name: z.string(), phone: z.coerce.string(), age: z.coerce.number(),
       active: z.coerce.boolean(), createdAt: z.coerce.date(), born: z.iso.date(), tags: z.array(z.string())`);
-    const property = fc.asyncProperty(SHEETS, async ({ records, bytes, refusal, isAmbiguous }) => {
-      const { status, errors } = await runWith(schema, "import -", bytes);
+    const property = fc.asyncProperty(SHEETS, async ({ records, bytes, options, refusal, isAmbiguous }) => {
+      const { status, errors } = await runWith(schema, `import - ${options}`, bytes);
       const found = await stored();
       await Promise.all(records.map(({ id }) => users.delete(id)));
       const expected = refusal ?? (isAmbiguous && status !== 0 ? /row \d+: age ".*" may be/ : undefined);
