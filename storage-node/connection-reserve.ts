@@ -39,7 +39,7 @@ export class ReservedConnection {
   }
 
   send(answer: object): void {
-    const isHelloOfLibrary = this.#isLibrary && "protocol" in answer;
+    const isHelloOfLibrary = this.#isLibrary && "revision" in answer;
     this.#connection.send(isHelloOfLibrary ? { ...answer, incarnation: undefined } : answer);
   }
 }

@@ -1,5 +1,6 @@
 // The last connections of a node are kept for coordinators and other nodes.
 import { expect, test } from "vitest";
+import { REVISION } from "../../shared/protocol/version.ts";
 import { isInReserve, ReservedConnection } from "../../storage-node/connection-reserve.ts";
 
 test.each([
@@ -16,7 +17,7 @@ test.each(["read", "reads"])("a library's hello gets no incarnation there, and i
   for (const clientId of [undefined, "library"]) {
     const connection = new ReservedConnection(socket as never);
     expect([connection.admits([{ op: "hello", clientId }]), connection.admits([{ op: "ping" }])]).toEqual([true, true]);
-    connection.send({ protocol: 1, incarnation: "i" });
+    connection.send({ revision: REVISION, incarnation: "i" });
     expect(
       connection.admits([
         { id: 1, op: "ping" },
