@@ -1,5 +1,5 @@
 // A pub/sub subscriber that records what it is told, in order.
-import type { Subscriber } from "../../shared/client/pubsub/channels.ts";
+import type { Subscriber } from "../../coordinator/redis/pubsub/channels.ts";
 
 export class RecordingSubscriber implements Subscriber {
   /** `channel=message`, `pattern:channel=message` or `lost`. */

@@ -59,7 +59,6 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "live-query",
     ".",
     "embedded",
-    "pubsub",
     "adapters",
   ],
   "shared/client/collections": ["model", "values", "store", "queries", "live", "writes", "upkeep", "."],

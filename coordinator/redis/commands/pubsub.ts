@@ -1,6 +1,6 @@
 // PUBLISH, SUBSCRIBE and their relatives. The leader relays messages between all ports, and stores
 // nothing ("Pub/sub" in docs/redis.md).
-import type { SubscriptionKind } from "../../../shared/client/pubsub/channels.ts";
+import type { SubscriptionKind } from "../pubsub/channels.ts";
 import type { Args } from "../arguments.ts";
 import { RedisError, type Reply } from "../resp.ts";
 import { type Command, NO_REPLY, type RedisSession } from "../session.ts";

@@ -1,5 +1,5 @@
 // Counts the subscriptions at one port, for INFO: those of operators, or of one application.
-import type { SubscriptionKind } from "../../../shared/client/pubsub/channels.ts";
+import type { SubscriptionKind } from "./channels.ts";
 
 export class SubscriptionCounts {
   /** Clients with at least one subscription. */

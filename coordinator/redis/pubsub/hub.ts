@@ -1,6 +1,6 @@
 // What the pub/sub clients of one context (context.ts) share: the link to the leader, which relays
 // all messages, the encoded frames, and the counts for INFO.
-import type { Channels } from "../../../shared/client/pubsub/channels.ts";
+import type { Channels } from "./channels.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { RedisError } from "../resp.ts";
 import type { SubscriptionCounts } from "./counts.ts";

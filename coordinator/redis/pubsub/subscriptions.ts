@@ -3,7 +3,7 @@
 // A subscription begins and ends where the leader's confirmation stands in the stream of messages,
 // and the client's confirmation is sent at that place. So the client gets exactly the messages
 // that PUBLISH has counted for it, and none after it has left subscribed mode.
-import type { Subscriber, SubscriptionKind } from "../../../shared/client/pubsub/channels.ts";
+import type { Subscriber, SubscriptionKind } from "./channels.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { checkName } from "../../../shared/protocol/channels.ts";
 import { detached, type ProtocolVersion } from "../resp.ts";

@@ -2,7 +2,7 @@
 // library. It records its calls and their results for checkers/pubsub.ts.
 import { assert } from "../../../shared/assert.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
-import { type Channels, openChannels, type Subscriber } from "../../../shared/client/pubsub/channels.ts";
+import { type Channels, openChannels, type Subscriber } from "../../../coordinator/redis/pubsub/channels.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { Published, PubSubHistory, Subscribed } from "../checkers/pubsub.ts";
 import { Process } from "../world/process.ts";

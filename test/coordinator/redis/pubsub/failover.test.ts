@@ -1,6 +1,6 @@
 // The order of a port's calls while the leader changes, on the virtual clock.
 import { expect, test } from "vitest";
-import { openChannels } from "../../../../shared/client/pubsub/channels.ts";
+import { openChannels } from "../../../../coordinator/redis/pubsub/channels.ts";
 import { CLIENT, withClient } from "../../../simulation/scripts/client-library.ts";
 import { ScriptedCluster } from "../../../simulation/scripts/script.ts";
 import { sleep } from "../../../simulation/workloads/application.ts";

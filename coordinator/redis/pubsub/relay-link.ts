@@ -1,14 +1,14 @@
 // One pub/sub connection of a Redis port to the leader: the stream of messages, the requests in
 // flight, and a failure detector (P4). A link never reconnects: channels.ts opens the next one.
-import { KvError } from "../../errors.ts";
-import { LEADER_SILENT_MS_MAX, PORT_SILENT_MS_MAX } from "../../limits.ts";
-import { monotonicMs } from "../../process/clock.ts";
-import { clearInterval, queueMicrotask, setInterval } from "../../process/timers.ts";
-import type { WireMessage } from "../../protocol/channels.ts";
-import type { AnswerTo, CoordinatorMessage, PlainAnswer } from "../../protocol/client-messages.ts";
-import { PromiseCall } from "../connection/calls.ts";
-import type { LeaderFinder } from "../connection/leader-finder.ts";
-import type { Session, SessionOptions } from "../connection/session.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { LEADER_SILENT_MS_MAX, PORT_SILENT_MS_MAX } from "../../../shared/limits.ts";
+import { monotonicMs } from "../../../shared/process/clock.ts";
+import { clearInterval, queueMicrotask, setInterval } from "../../../shared/process/timers.ts";
+import type { WireMessage } from "../../../shared/protocol/channels.ts";
+import type { AnswerTo, CoordinatorMessage, PlainAnswer } from "../../../shared/protocol/client-messages.ts";
+import { PromiseCall } from "../../../shared/client/connection/calls.ts";
+import type { LeaderFinder } from "../../../shared/client/connection/leader-finder.ts";
+import type { Session, SessionOptions } from "../../../shared/client/connection/session.ts";
 
 const PING_INTERVAL_MS = 500;
 /** After this much silence, the client searches for a newer leader. */

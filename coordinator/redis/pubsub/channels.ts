@@ -6,20 +6,25 @@
 //
 // Names and messages are binary strings, with one character for each byte.
 import { randomUUID } from "node:crypto";
-import { assert } from "../../assert.ts";
-import { KvError } from "../../errors.ts";
-import { JSON_GROWTH_MAX, PUBSUB_BATCH_MAX, PUBSUB_QUEUED_BYTES_MAX, PUBSUB_WAIT_MS_MIN } from "../../limits.ts";
-import { type SubscriptionKind, type Topic, Topics } from "../../model/topics.ts";
-import { monotonicMs } from "../../process/clock.ts";
-import { clearTimeout, setImmediate, setTimeout } from "../../process/timers.ts";
-import { checkMessageBytes, checkName, type WireMessage } from "../../protocol/channels.ts";
-import type { AnswerTo, CoordinatorMessage, PlainAnswer } from "../../protocol/client-messages.ts";
-import type { KvClient } from "../client.ts";
-import { backoffMs, pause } from "../waits/deadline.ts";
-import { CLIENT_INTERNALS } from "../requests/client-internals.ts";
-import type { LeaderFinder } from "../connection/leader-finder.ts";
+import { assert } from "../../../shared/assert.ts";
+import { KvError } from "../../../shared/errors.ts";
+import {
+  JSON_GROWTH_MAX,
+  PUBSUB_BATCH_MAX,
+  PUBSUB_QUEUED_BYTES_MAX,
+  PUBSUB_WAIT_MS_MIN,
+} from "../../../shared/limits.ts";
+import { type SubscriptionKind, type Topic, Topics } from "../../../shared/model/topics.ts";
+import { monotonicMs } from "../../../shared/process/clock.ts";
+import { clearTimeout, setImmediate, setTimeout } from "../../../shared/process/timers.ts";
+import { checkMessageBytes, checkName, type WireMessage } from "../../../shared/protocol/channels.ts";
+import type { AnswerTo, CoordinatorMessage, PlainAnswer } from "../../../shared/protocol/client-messages.ts";
+import type { KvClient } from "../../../shared/client/client.ts";
+import { backoffMs, pause } from "../../../shared/client/waits/deadline.ts";
+import { CLIENT_INTERNALS } from "../../../shared/client/requests/client-internals.ts";
+import type { LeaderFinder } from "../../../shared/client/connection/leader-finder.ts";
 import { LINK_OPTIONS, RelayLink } from "./relay-link.ts";
-import type { Session } from "../connection/session.ts";
+import type { Session } from "../../../shared/client/connection/session.ts";
 
 export type { SubscriptionKind };
 

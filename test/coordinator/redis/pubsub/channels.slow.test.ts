@@ -1,7 +1,7 @@
 // Pub/sub over real connections. The simulator covers faults of the leader.
 import { expect, onTestFinished, test } from "vitest";
 import { type ClusterOptions, startCluster } from "../../../support/test-cluster.ts";
-import { openChannels } from "../../../../shared/client/pubsub/channels.ts";
+import { openChannels } from "../../../../coordinator/redis/pubsub/channels.ts";
 import { openSession } from "../../../../shared/client/connection/session.ts";
 import { CHANNEL_BYTES_MAX, PORT_UNREAD_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT } from "../../../../shared/limits.ts";
 import { PATIENT } from "../../../support/patient.ts";
