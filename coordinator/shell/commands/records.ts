@@ -1,4 +1,4 @@
-// The command records: its actions, and the words and options of each. They run in ../io/records/,
+// The command records: its actions, and the words and options of each. They run in ../records/,
 // because they need the client library.
 import {
   type Arguments,

@@ -1,4 +1,4 @@
-// What `import` needs from a Redis. shell/io/redis/source.ts implements it.
+// What `import` needs from a Redis. shell/redis/source.ts implements it.
 
 import type { WireValue } from "../../../shared/model/record.ts";
 import type { RedisUrl } from "./redis-url.ts";

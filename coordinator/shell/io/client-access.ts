@@ -66,14 +66,14 @@ export function clientAccess(
         }),
     },
     records: async (context, request) => {
-      const { runRecords } = await import("./records/run.ts"); // other commands start faster without it
+      const { runRecords } = await import("../records/run.ts"); // other commands start faster without it
       // First, because the module may create the store and the collection.
       const option = request.args.options["schema"];
       const schema = option === undefined ? undefined : await loadSchema(option, request.name ?? "");
       return await withClient((kv) => runRecords(context, request, kv, { timeoutMs: FAILOVER_MS, signal }, schema));
     },
     writeRecord: async (write, context) => {
-      const { writeRecordByKey } = await import("./records/by-key.ts");
+      const { writeRecordByKey } = await import("../records/by-key.ts");
       return await withClient((kv) => writeRecordByKey(context, write, kv, { timeoutMs: FAILOVER_MS, signal }));
     },
     watch: (prefix, changed) => withClient((kv) => deliver(kv.watch({ prefix }), (one) => changed(wireChange(one)))),

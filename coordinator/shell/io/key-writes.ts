@@ -10,7 +10,7 @@ import type { KeyAnswer, KeyWrite, RecordWrite, ShellContext } from "../command.
 import { UsageError } from "../failure.ts";
 import { quoteWord } from "../words.ts";
 import type { RawWrites, Read } from "./raw-writes.ts";
-import { commandFor } from "./records/action.ts";
+import { commandFor } from "../records/action.ts";
 
 interface Access {
   readonly read: Read;

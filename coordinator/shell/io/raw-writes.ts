@@ -15,7 +15,7 @@ import {
   isOutOfReach,
   wholeRoot,
 } from "../../records/keys.ts";
-import type { Target } from "./records/action.ts";
+import type { Target } from "../records/action.ts";
 
 /** Keys of other programs may have the same shape, under any number of names. */
 const PROBES_KEPT_MAX = 1_000;

@@ -5,7 +5,7 @@ import { messageOf, UsageError } from "../failure.ts";
 import type { ParsedCommand } from "../parse.ts";
 import { escaped } from "../text.ts";
 import type { RawWrites } from "./raw-writes.ts";
-import { commandFor, type Target } from "./records/action.ts";
+import { commandFor, type Target } from "../records/action.ts";
 
 const WARNINGS_MAX = 100;
 

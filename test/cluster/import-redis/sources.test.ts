@@ -7,7 +7,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { parseRedisUrl } from "../../../coordinator/shell/import/redis-url.ts";
-import { OVERSIZED, SourceConnection } from "../../../coordinator/shell/io/redis/connection.ts";
+import { OVERSIZED, SourceConnection } from "../../../coordinator/shell/redis/connection.ts";
 import { runShell } from "../../../coordinator/shell/io/shell.ts";
 import { request } from "../../coordinator/redis/talk.ts";
 import { runWords, TextSink } from "../../coordinator/shell/run-shell.ts";

@@ -8,7 +8,7 @@ import { isOneObject, parseInPieces } from "../../../coordinator/records/files/j
 import { Shape } from "../../../coordinator/records/files/shape.ts";
 import { changeText, riskyChanges } from "../../../coordinator/records/json-types.ts";
 import { collectionKeyOf } from "../../../coordinator/records/keys.ts";
-import { recordTable } from "../../../coordinator/shell/io/records/table.ts";
+import { recordTable } from "../../../coordinator/shell/records/table.ts";
 import { entriesOf, recordKey, scopeOf } from "../../../shared/client/collections/model/format.ts";
 import { jsonIn } from "../../../shared/json.ts";
 

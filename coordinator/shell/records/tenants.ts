@@ -1,8 +1,8 @@
 // The action tenants, and the hint for an answer that may be empty only for want of `--tenant`.
-import { KvError } from "../../../../shared/errors.ts";
-import { quotedKey } from "../../../../shared/text.ts";
-import type { Reply } from "../../command.ts";
-import { countOf, escaped } from "../../text.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { quotedKey } from "../../../shared/text.ts";
+import type { Reply } from "../command.ts";
+import { countOf, escaped } from "../text.ts";
 import { type Action, commandFor } from "./action.ts";
 
 const LISTED_TENANTS_MAX = 1_000_000;

@@ -1,16 +1,16 @@
 // What the actions do with `--schema`, and what they say without it.
-import { KvError } from "../../../../shared/errors.ts";
-import type { Fields } from "../../../../shared/json.ts";
-import { quotedKey } from "../../../../shared/text.ts";
-import { columnOf } from "../../../records/files/columns.ts";
-import { readValue } from "../../../records/files/json-values.ts";
-import { Remarks } from "../../../records/files/remarks.ts";
-import { causeOfRefusal } from "../../../records/schema/refusals.ts";
-import { typesOf } from "../../../records/schema/schema-types.ts";
-import type { PlainRecord } from "../../../records/stored-collection.ts";
-import type { Reply } from "../../command.ts";
-import { describeFailure, UsageError } from "../../failure.ts";
-import { escaped, jsonText, truncate } from "../../text.ts";
+import { KvError } from "../../../shared/errors.ts";
+import type { Fields } from "../../../shared/json.ts";
+import { quotedKey } from "../../../shared/text.ts";
+import { columnOf } from "../../records/files/columns.ts";
+import { readValue } from "../../records/files/json-values.ts";
+import { Remarks } from "../../records/files/remarks.ts";
+import { causeOfRefusal } from "../../records/schema/refusals.ts";
+import { typesOf } from "../../records/schema/schema-types.ts";
+import type { PlainRecord } from "../../records/stored-collection.ts";
+import type { Reply } from "../command.ts";
+import { describeFailure, UsageError } from "../failure.ts";
+import { escaped, jsonText, truncate } from "../text.ts";
 import type { Action } from "./action.ts";
 
 export function noteMissingSchema({ context, collection }: Action): void {

@@ -6,11 +6,11 @@
 
 import { connect, isIP, type Socket } from "node:net";
 import { type ConnectionOptions, connect as connectTls } from "node:tls";
-import { KvError } from "../../../../shared/errors.ts";
-import { encode } from "../../../redis/resp.ts";
-import { UsageError } from "../../failure.ts";
-import type { RedisUrl } from "../../import/redis-url.ts";
-import { durationText } from "../../text.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { encode } from "../../redis/resp.ts";
+import { UsageError } from "../failure.ts";
+import type { RedisUrl } from "../import/redis-url.ts";
+import { durationText } from "../text.ts";
 
 /** An error reply. The first word of its text is the error code. */
 export class ErrorReply {

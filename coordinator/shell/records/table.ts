@@ -1,9 +1,9 @@
 // Shows records as a table that fits the terminal. Ids stay whole, because the next command needs
 // one. Other cells are cut, and the columns for which no space is left are named below.
-import { ownField } from "../../../../shared/client/collections/values/trees.ts";
-import type { Fields } from "../../../../shared/json.ts";
-import type { ShellContext } from "../../command.ts";
-import { jsonText, safeText, tableLines } from "../../text.ts";
+import { ownField } from "../../../shared/client/collections/values/trees.ts";
+import type { Fields } from "../../../shared/json.ts";
+import type { ShellContext } from "../command.ts";
+import { jsonText, safeText, tableLines } from "../text.ts";
 
 const GAP = 2;
 /** A column that is cut to less says too little. */

@@ -1,11 +1,11 @@
 // The action export: the plain records of one tenant, in the format that the file's name says. CSV
 // reads them twice, because its header needs all fields.
-import { csvTexts, jsonTexts, ndjsonTexts } from "../../../records/files/write.ts";
-import type { Page, PlainRecord } from "../../../records/stored-collection.ts";
-import type { Reply } from "../../command.ts";
-import { STANDARD_OUTPUT } from "../../commands/import-export.ts";
-import { throwIfCancelled, UsageError } from "../../failure.ts";
-import { countOf, escaped, safeText, truncate } from "../../text.ts";
+import { csvTexts, jsonTexts, ndjsonTexts } from "../../records/files/write.ts";
+import type { Page, PlainRecord } from "../../records/stored-collection.ts";
+import type { Reply } from "../command.ts";
+import { STANDARD_OUTPUT } from "../commands/import-export.ts";
+import { throwIfCancelled, UsageError } from "../failure.ts";
+import { countOf, escaped, safeText, truncate } from "../text.ts";
 import type { Action } from "./action.ts";
 import { learnShape } from "./sample.ts";
 import { mentionTenants } from "./tenants.ts";

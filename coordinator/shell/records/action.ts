@@ -1,9 +1,9 @@
 // What each action of `records` gets, and the commands that its messages name.
-import { recordsCommand } from "../../../../shared/client/collections/model/records-command.ts";
-import { KvError } from "../../../../shared/errors.ts";
-import { escaped } from "../../../../shared/text.ts";
-import type { StoredCollection } from "../../../records/stored-collection.ts";
-import type { Arguments, ShellContext } from "../../command.ts";
+import { recordsCommand } from "../../../shared/client/collections/model/records-command.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { escaped } from "../../../shared/text.ts";
+import type { StoredCollection } from "../../records/stored-collection.ts";
+import type { Arguments, ShellContext } from "../command.ts";
 
 export interface Target {
   readonly name: string;

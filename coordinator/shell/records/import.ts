@@ -1,14 +1,14 @@
 // The action import. It only inserts: a row that meets a stored record is named and skipped. If
 // that record equals the row, an earlier run has stored it, so a file with ids can be run again.
-import { KvError } from "../../../../shared/errors.ts";
-import { jsonIn } from "../../../../shared/json.ts";
-import { quotedKey } from "../../../../shared/text.ts";
-import type { Conflict } from "../../../records/conflicts.ts";
-import { isSameButForDefaults } from "../../../records/schema/defaults.ts";
-import type { Reply } from "../../command.ts";
-import { agree } from "../../commands/delete-prefix.ts";
-import { throwIfCancelled } from "../../failure.ts";
-import { countOf, escaped, safeText } from "../../text.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { jsonIn } from "../../../shared/json.ts";
+import { quotedKey } from "../../../shared/text.ts";
+import type { Conflict } from "../../records/conflicts.ts";
+import { isSameButForDefaults } from "../../records/schema/defaults.ts";
+import type { Reply } from "../command.ts";
+import { agree } from "../commands/delete-prefix.ts";
+import { throwIfCancelled } from "../failure.ts";
+import { countOf, escaped, safeText } from "../text.ts";
 import type { Action } from "./action.ts";
 import { type ImportPlan, planImport } from "./import-plan.ts";
 import type { PlannedRow } from "./planned-rows.ts";

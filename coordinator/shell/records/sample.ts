@@ -1,9 +1,9 @@
 // Reads stored records to learn their fields and types.
-import type { TypesByName } from "../../../records/files/rows.ts";
-import { Shape } from "../../../records/files/shape.ts";
-import { typeOf } from "../../../records/json-types.ts";
-import { throwIfCancelled } from "../../failure.ts";
-import { countOf } from "../../text.ts";
+import type { TypesByName } from "../../records/files/rows.ts";
+import { Shape } from "../../records/files/shape.ts";
+import { typeOf } from "../../records/json-types.ts";
+import { throwIfCancelled } from "../failure.ts";
+import { countOf } from "../text.ts";
 import type { Action } from "./action.ts";
 
 export function learnShape({ context, collection }: Action, recordsMax: number): Promise<Shape> {

@@ -1,15 +1,15 @@
 // put, del, expire and persist of a record's key. Each becomes a transaction that also changes the
 // record's index entries, and gets the answer that the leader would give to the plain request.
-import type { KvClient } from "../../../../shared/client/client.ts";
-import { textOf as storedText } from "../../../../shared/client/collections/store/views.ts";
-import type { Entry } from "../../../../shared/client/values/entry.ts";
-import type { CommitOptions } from "../../../../shared/client/values/options.ts";
-import { KvError } from "../../../../shared/errors.ts";
-import { textOf } from "../../../../shared/model/value.ts";
-import { quotedKey } from "../../../../shared/text.ts";
-import { cascadeWarning } from "../../../records/cascades.ts";
-import { ownerOf, putRecordText } from "../../../records/owner.ts";
-import type { KeyAnswer, RecordWrite, ShellContext } from "../../command.ts";
+import type { KvClient } from "../../../shared/client/client.ts";
+import { textOf as storedText } from "../../../shared/client/collections/store/views.ts";
+import type { Entry } from "../../../shared/client/values/entry.ts";
+import type { CommitOptions } from "../../../shared/client/values/options.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { textOf } from "../../../shared/model/value.ts";
+import { quotedKey } from "../../../shared/text.ts";
+import { cascadeWarning } from "../../records/cascades.ts";
+import { ownerOf, putRecordText } from "../../records/owner.ts";
+import type { KeyAnswer, RecordWrite, ShellContext } from "../command.ts";
 
 /** @throws KvError CONDITION_FAILED, NOT_FOUND, BAD_REQUEST */
 export async function writeRecordByKey(

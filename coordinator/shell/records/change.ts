@@ -1,14 +1,14 @@
 // The actions update and delete. Without a schema, an update that the application may fail to read
 // needs the user's consent.
-import { type Fields, fieldsIn } from "../../../../shared/json.ts";
-import { quotedKey } from "../../../../shared/text.ts";
-import { cascadeWarning } from "../../../records/cascades.ts";
-import { changeText, type RiskyChange, riskyChanges, typeOf } from "../../../records/json-types.ts";
-import { parseFields } from "../../../records/typed-json.ts";
-import type { Reply } from "../../command.ts";
-import { agree } from "../../commands/delete-prefix.ts";
-import { messageOf, UsageError } from "../../failure.ts";
-import { escaped } from "../../text.ts";
+import { type Fields, fieldsIn } from "../../../shared/json.ts";
+import { quotedKey } from "../../../shared/text.ts";
+import { cascadeWarning } from "../../records/cascades.ts";
+import { changeText, type RiskyChange, riskyChanges, typeOf } from "../../records/json-types.ts";
+import { parseFields } from "../../records/typed-json.ts";
+import type { Reply } from "../command.ts";
+import { agree } from "../commands/delete-prefix.ts";
+import { messageOf, UsageError } from "../failure.ts";
+import { escaped } from "../text.ts";
 import { type Action, commandFor } from "./action.ts";
 import { noRecord, recordReply } from "./read.ts";
 import { learnShape } from "./sample.ts";

@@ -1,13 +1,13 @@
 // The actions get, find, list and count. A terminal gets a table or indented JSON, and a pipe one
 // record a line.
-import { KvError } from "../../../../shared/errors.ts";
-import { LIST_LIMIT_MAX } from "../../../../shared/limits.ts";
-import { quotedKey, shellWord } from "../../../../shared/text.ts";
-import type { PlainRecord, Selection } from "../../../records/stored-collection.ts";
-import type { Reply, ShellContext } from "../../command.ts";
-import { UsageError } from "../../failure.ts";
-import { numberOption } from "../../parse.ts";
-import { escaped, jsonText } from "../../text.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { LIST_LIMIT_MAX } from "../../../shared/limits.ts";
+import { quotedKey, shellWord } from "../../../shared/text.ts";
+import type { PlainRecord, Selection } from "../../records/stored-collection.ts";
+import type { Reply, ShellContext } from "../command.ts";
+import { UsageError } from "../failure.ts";
+import { numberOption } from "../parse.ts";
+import { escaped, jsonText } from "../text.ts";
 import { type Action, commandFor, type Target } from "./action.ts";
 import { recordTable } from "./table.ts";
 import { mentionTenants } from "./tenants.ts";

@@ -1,21 +1,21 @@
 // The action restore: one record from a backup. It is an ordinary write through today's definition,
 // so it gets the entries of today's indexes, and a unique value that is taken refuses it.
-import { recordKey, rootOf, scopeOf } from "../../../../shared/client/collections/model/format.ts";
-import { isSameJson } from "../../../../shared/client/collections/values/trees.ts";
-import { isDamaged, KvError } from "../../../../shared/errors.ts";
-import { fieldsIn } from "../../../../shared/json.ts";
-import { hiddenPrefix } from "../../../../shared/model/applications.ts";
-import { textOf } from "../../../../shared/model/value.ts";
-import { quotedKey } from "../../../../shared/text.ts";
-import { FolderReader } from "../../../backup/folder/reader.ts";
-import { keyAt, lastSaved, type SavedKey } from "../../../backup/folder/saved-key.ts";
-import type { PlainRecord } from "../../../records/stored-collection.ts";
-import type { Reply } from "../../command.ts";
-import { agree } from "../../commands/delete-prefix.ts";
-import { throwIfCancelled } from "../../failure.ts";
-import { escaped, sizeText } from "../../text.ts";
-import { withHome } from "../files.ts";
-import { parseRestoreTime } from "../moment.ts";
+import { recordKey, rootOf, scopeOf } from "../../../shared/client/collections/model/format.ts";
+import { isSameJson } from "../../../shared/client/collections/values/trees.ts";
+import { isDamaged, KvError } from "../../../shared/errors.ts";
+import { fieldsIn } from "../../../shared/json.ts";
+import { hiddenPrefix } from "../../../shared/model/applications.ts";
+import { textOf } from "../../../shared/model/value.ts";
+import { quotedKey } from "../../../shared/text.ts";
+import { FolderReader } from "../../backup/folder/reader.ts";
+import { keyAt, lastSaved, type SavedKey } from "../../backup/folder/saved-key.ts";
+import type { PlainRecord } from "../../records/stored-collection.ts";
+import type { Reply } from "../command.ts";
+import { agree } from "../commands/delete-prefix.ts";
+import { throwIfCancelled } from "../failure.ts";
+import { escaped, sizeText } from "../text.ts";
+import { withHome } from "../io/files.ts";
+import { parseRestoreTime } from "../io/moment.ts";
 import { type Action, commandFor } from "./action.ts";
 import { beginWrite } from "./change.ts";
 import { recordReply } from "./read.ts";

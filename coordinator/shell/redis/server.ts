@@ -3,13 +3,13 @@
 // Managed services and ACLs forbid many commands. So nothing needs CONFIG, DEBUG or replication,
 // and INFO is optional.
 
-import { KvError } from "../../../../shared/errors.ts";
-import { DATABASES } from "../../../redis/keyspace/databases.ts";
-import { binaryOf } from "../../../redis/resp.ts";
-import { messageOf, UsageError } from "../../failure.ts";
-import type { RedisSourceOptions } from "../../import/redis-source.ts";
-import type { RedisUrl } from "../../import/redis-url.ts";
-import { truncate } from "../../text.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { DATABASES } from "../../redis/keyspace/databases.ts";
+import { binaryOf } from "../../redis/resp.ts";
+import { messageOf, UsageError } from "../failure.ts";
+import type { RedisSourceOptions } from "../import/redis-source.ts";
+import type { RedisUrl } from "../import/redis-url.ts";
+import { truncate } from "../text.ts";
 import { ErrorReply, OVERSIZED, SourceConnection, type Reply } from "./connection.ts";
 
 export interface SourceServer {

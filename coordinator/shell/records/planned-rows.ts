@@ -1,6 +1,6 @@
 // Keeps the checked rows of an import until they are stored: in batches, as JSON, outside the heap.
 // So a check that fits in the heap leaves all of it to the inserts.
-import type { PlainRecord } from "../../../records/stored-collection.ts";
+import type { PlainRecord } from "../../records/stored-collection.ts";
 
 /** After an interruption, the outcome of this many rows is unknown. */
 const BATCH_ROWS = 1_000;

@@ -1,9 +1,9 @@
 // The action drop-index. The store cannot tell whether running code still declares the index. Such
 // code gets NOT_READY, and never a wrong answer, as after a `prune`.
-import { KvError } from "../../../../shared/errors.ts";
-import type { Reply } from "../../command.ts";
-import { agree } from "../../commands/delete-prefix.ts";
-import { countOf } from "../../text.ts";
+import { KvError } from "../../../shared/errors.ts";
+import type { Reply } from "../command.ts";
+import { agree } from "../commands/delete-prefix.ts";
+import { countOf } from "../text.ts";
 import { type Action, commandFor, incompleteDefinition } from "./action.ts";
 
 export async function dropIndex({ context, target, collection, words: [name = ""], args }: Action): Promise<Reply> {

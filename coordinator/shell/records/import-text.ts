@@ -1,9 +1,9 @@
 // Reads the whole file of an import into memory, as text.
-import { RECORDS_IMPORT_CHARS_MAX } from "../../../../shared/limits.ts";
-import { FileAccessError } from "../../../../shared/usage-error.ts";
-import { throwIfCancelled, UsageError } from "../../failure.ts";
-import { textsOf } from "../../import/decode-text.ts";
-import { countOf } from "../../text.ts";
+import { RECORDS_IMPORT_CHARS_MAX } from "../../../shared/limits.ts";
+import { FileAccessError } from "../../../shared/usage-error.ts";
+import { throwIfCancelled, UsageError } from "../failure.ts";
+import { textsOf } from "../import/decode-text.ts";
+import { countOf } from "../text.ts";
 import type { Action } from "./action.ts";
 import type { Heap } from "./heap.ts";
 

@@ -7,15 +7,15 @@
 //
 // Expiry is read as the remaining time, so neither the clock of Redis nor ours has to be right.
 
-import { checkKey } from "../../../../shared/client/values/options.ts";
-import { KEY_BYTES_MAX, TIME_MS_MAX, TTL_MS_MAX } from "../../../../shared/limits.ts";
-import { valueOf } from "../../../../shared/model/value.ts";
-import { monotonicMs } from "../../../../shared/process/clock.ts";
-import { DATABASES, keyIn, prefixOf } from "../../../redis/keyspace/databases.ts";
-import { encodeValue, type Type, type Value } from "../../../redis/keyspace/values.ts";
-import { textOf } from "../../../redis/resp.ts";
-import type { CopiedKey, KeyVisitor, RedisSource, RedisSourceOptions } from "../../import/redis-source.ts";
-import { sizeText, truncate } from "../../text.ts";
+import { checkKey } from "../../../shared/client/values/options.ts";
+import { KEY_BYTES_MAX, TIME_MS_MAX, TTL_MS_MAX } from "../../../shared/limits.ts";
+import { valueOf } from "../../../shared/model/value.ts";
+import { monotonicMs } from "../../../shared/process/clock.ts";
+import { DATABASES, keyIn, prefixOf } from "../../redis/keyspace/databases.ts";
+import { encodeValue, type Type, type Value } from "../../redis/keyspace/values.ts";
+import { textOf } from "../../redis/resp.ts";
+import type { CopiedKey, KeyVisitor, RedisSource, RedisSourceOptions } from "../import/redis-source.ts";
+import { sizeText, truncate } from "../text.ts";
 import { ErrorReply, OVERSIZED, type Reply, type ReplyLimits } from "./connection.ts";
 import { isDeniedByAcl, openServer, refusal, type SourceServer } from "./server.ts";
 

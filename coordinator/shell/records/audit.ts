@@ -1,15 +1,15 @@
 // The actions check and repair. They end with status 1 while a problem remains, and name the
 // command for it.
-import type { CollectionProblem } from "../../../../shared/client/collections/model/types.ts";
-import { KvError } from "../../../../shared/errors.ts";
-import { COLLECTION_PROBLEMS_MAX } from "../../../../shared/limits.ts";
-import { hiddenPrefix } from "../../../../shared/model/applications.ts";
-import { quotedKey, shellWord } from "../../../../shared/text.ts";
-import type { Reply } from "../../command.ts";
-import { countOf, escaped } from "../../text.ts";
+import type { CollectionProblem } from "../../../shared/client/collections/model/types.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { COLLECTION_PROBLEMS_MAX } from "../../../shared/limits.ts";
+import { hiddenPrefix } from "../../../shared/model/applications.ts";
+import { quotedKey, shellWord } from "../../../shared/text.ts";
+import type { Reply } from "../command.ts";
+import { countOf, escaped } from "../text.ts";
 import { type Action, checkCommand, commandFor, incompleteDefinition } from "./action.ts";
 import { noteMissingSchema } from "./schema.ts";
-import { HALF_TRANSACTION } from "../../../../shared/client/collections/store/damage-advice.ts";
+import { HALF_TRANSACTION } from "../../../shared/client/collections/store/damage-advice.ts";
 
 const TERMINAL_PROBLEMS_MAX = 20;
 
