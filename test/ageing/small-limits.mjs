@@ -9,8 +9,8 @@ import { isMainThread } from "node:worker_threads";
 /** @type {[file: string, constant: string, value: number][]} */
 const LIMITS = [
   ["dist/shared/limits.js", "READ_CACHE_BYTES", 1024 * 1024],
-  ["dist/shared/client/adapters/bullmq/store/transaction.js", "CACHED_MAX", 500],
-  ["dist/shared/client/adapters/bullmq/store/schema.js", "EVENT_TTL_MS", 180_000],
+  ["dist/shared/adapters/bullmq/store/transaction.js", "CACHED_MAX", 500],
+  ["dist/shared/adapters/bullmq/store/schema.js", "EVENT_TTL_MS", 180_000],
 ];
 
 /** @type {import("node:module").LoadHook} */

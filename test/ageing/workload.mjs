@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { Queue, Worker } from "bullmq";
-import { bullmqBackend } from "../../dist/shared/client/adapters/bullmq.js";
+import { bullmqBackend } from "../../dist/shared/adapters/bullmq.js";
 
 const STREAM_TTL_MS = 300_000;
 const SESSION_TTL_MS = 120_000;

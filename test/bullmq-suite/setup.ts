@@ -4,7 +4,7 @@ import { createRequire } from "node:module";
 import path from "node:path";
 import type * as BullMq from "bullmq";
 import { afterAll } from "vitest";
-import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
+import { bullmqBackend } from "../../shared/adapters/bullmq.ts";
 import { connect } from "../../shared/client/client.ts";
 
 const { HOLDFAST_SUITE_FOLDER: folder = "", HOLDFAST_SUITE_ADDRESS: address = "" } = process.env;

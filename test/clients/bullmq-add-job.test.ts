@@ -3,7 +3,7 @@
 import { withBackend } from "bullmq";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import type { TestCluster } from "../../coordinator/testing/cluster.ts";
-import { addJob, bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
+import { addJob, bullmqBackend } from "../../shared/adapters/bullmq.ts";
 import type { Atomic, KvClient } from "../../shared/client/client.ts";
 import { Transaction } from "../../shared/client/transactions/transaction.ts";
 import { PATIENT } from "../support/patient.ts";

@@ -4,7 +4,7 @@ import { type Job, withBackend } from "bullmq";
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import type { TestCluster } from "../../coordinator/testing/cluster.ts";
-import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
+import { bullmqBackend } from "../../shared/adapters/bullmq.ts";
 import { nextIteration } from "../../shared/process/timers.ts";
 import { LONG } from "../support/long.ts";
 import { PATIENT } from "../support/patient.ts";

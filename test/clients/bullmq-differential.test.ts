@@ -7,7 +7,7 @@ import type * as Bull from "bullmq";
 import fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import type { TestCluster } from "../../coordinator/testing/cluster.ts";
-import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
+import { bullmqBackend } from "../../shared/adapters/bullmq.ts";
 import type { KvClient } from "../../shared/client/client.ts";
 import { LONG } from "../support/long.ts";
 import { PATIENT } from "../support/patient.ts";

@@ -3,18 +3,18 @@ import { type ChildProcess, fork } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
 import { expect } from "vitest";
-import type { JobRecord } from "../../shared/client/adapters/bullmq/store/schema.ts";
+import type { JobRecord } from "../../shared/adapters/bullmq/store/schema.ts";
 import type { KvClient } from "../../shared/client/client.ts";
 import { until } from "../support/polling.ts";
 import { type ClusterProcess } from "../support/processes/cluster-process.ts";
 
 const PROGRAM = new URL("bullmq-process.mjs", import.meta.url);
-const TODAY = new URL("../../dist/bundle/", import.meta.url).href;
+const TODAY = new URL("../../", import.meta.url).href;
 export const PATIENCE_MS = 240_000;
 
 export interface Plan {
   readonly role: "producer" | "worker" | "listener";
-  /** The URL of a `dist/` folder. Default: today's bundle. */
+  /** The URL of a built release. Default: this clone. */
   readonly build?: string;
   /** How far its clock is ahead */
   readonly skewMs?: number;

@@ -10,7 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { withBackend } from "bullmq";
 import { expect, onTestFinished, test } from "vitest";
-import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
+import { bullmqBackend } from "../../shared/adapters/bullmq.ts";
 import { connect } from "../../shared/client/client.ts";
 import { LONG } from "../support/long.ts";
 import { PATIENT } from "../support/patient.ts";
@@ -154,7 +154,7 @@ test(
 
 test.skipIf(!hasReleases())("the previous release and today share a queue on its servers", async () => {
   const release = buildRelease(PREVIOUS_RELEASE);
-  const build = pathToFileURL(`${release}/dist/`).href;
+  const build = pathToFileURL(`${release}/`).href;
   const { fleet } = await startAll({ nodes: 1, build: release });
   await fleet.ended(fleet.start({ role: "producer", adds: KINDS, build }));
   // Each kind of worker dies with jobs, which the other kind or its own may recover.

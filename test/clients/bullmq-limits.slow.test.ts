@@ -11,7 +11,7 @@ import {
 } from "bullmq";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { startCluster, type TestCluster } from "../support/test-cluster.ts";
-import { addJob, bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
+import { addJob, bullmqBackend } from "../../shared/adapters/bullmq.ts";
 import type { KvClient } from "../../shared/client/client.ts";
 import { PATIENT } from "../support/patient.ts";
 import type { BullMq, Closable } from "./bullmq.ts";

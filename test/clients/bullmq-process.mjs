@@ -1,6 +1,6 @@
 // A producer, worker or listener for bullmq-kills.test.ts. Its argument is a `Plan` as JSON
 // (bullmq-fleet.ts). It appends what it does to a log, one line of JSON each, before it goes on.
-import { openSync, writeSync } from "node:fs";
+import { openSync, readFileSync, writeSync } from "node:fs";
 import { createRequire } from "node:module";
 import { setTimeout as sleep } from "node:timers/promises";
 
@@ -22,8 +22,10 @@ globalThis.Date = class extends TrueDate {
   }
 };
 
-const { connect } = await import(`${plan.build}shared/client/client.js`);
-const { bullmqBackend } = await import(`${plan.build}shared/client/adapters/bullmq.js`);
+const { exports } = JSON.parse(readFileSync(new URL("package.json", plan.build), "utf8"));
+const entry = (name) => import(new URL(exports[name].import.default, plan.build).href);
+const { connect } = await entry(".");
+const { bullmqBackend } = await entry("./bullmq");
 const bull = withBackend(bullmqBackend(async () => mortal(await connect(plan.addresses))));
 const connection = {};
 const ending = new AbortController();

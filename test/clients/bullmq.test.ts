@@ -2,7 +2,7 @@
 import { withBackend } from "bullmq";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import type { TestCluster } from "../../coordinator/testing/cluster.ts";
-import { addJob, bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
+import { addJob, bullmqBackend } from "../../shared/adapters/bullmq.ts";
 import { attempt, type KvClient } from "../../shared/client/client.ts";
 import { PATIENT } from "../support/patient.ts";
 import { nextIteration } from "../../shared/process/timers.ts";

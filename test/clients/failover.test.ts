@@ -3,8 +3,8 @@
 // port.
 import { afterAll, expect, test } from "vitest";
 import { RedisServer } from "../../coordinator/redis/server.ts";
-import { RateLimitStore } from "../../shared/client/adapters/rate-limit.ts";
-import { SessionStore } from "../../shared/client/adapters/session.ts";
+import { RateLimitStore } from "../../shared/adapters/rate-limit.ts";
+import { SessionStore } from "../../shared/adapters/session.ts";
 import { connect } from "../../shared/client/client.ts";
 import { NO_SECURITY } from "../../shared/net/security.ts";
 import { PATIENT } from "../support/patient.ts";

@@ -2,7 +2,7 @@
 import { withBackend } from "bullmq";
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test, vi } from "vitest";
 import type { TestCluster } from "../../coordinator/testing/cluster.ts";
-import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
+import { bullmqBackend } from "../../shared/adapters/bullmq.ts";
 import type { KvClient } from "../../shared/client/client.ts";
 import { PATIENT } from "../support/patient.ts";
 import { startSmallCluster } from "./small-cluster.ts";

@@ -1,6 +1,6 @@
 // The test suite of Keyv 5, with our adapter, and with its Redis adapter on our Redis port.
 import * as vitest from "vitest";
-import { KeyvStore } from "../../shared/client/adapters/keyv.ts";
+import { KeyvStore } from "../../shared/adapters/keyv.ts";
 import { HAS_PACKAGES, load } from "./packages.ts";
 import { type RedisPort, startPort } from "./port.ts";
 import { stopClock } from "./stopped-clock.ts";

@@ -2,7 +2,7 @@
 // kills a node.
 import { afterAll, expect, test } from "vitest";
 import { connect } from "../../shared/client/client.ts";
-import { storageDriver } from "../../shared/client/adapters/unstorage.ts";
+import { storageDriver } from "../../shared/adapters/unstorage.ts";
 import { PATIENT } from "../support/patient.ts";
 import { until } from "../support/polling.ts";
 import { closeEverything } from "../support/processes/cluster-checks.ts";

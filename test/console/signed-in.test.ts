@@ -6,7 +6,7 @@ import os from "node:os";
 import path from "node:path";
 import type { Browser, Page } from "playwright-core";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
+import { bullmqBackend } from "../../shared/adapters/bullmq.ts";
 import { connect } from "../../shared/client/client.ts";
 import { PATIENT, PATIENT_FLAGS } from "../support/patient.ts";
 import { freePort } from "../support/ports.ts";

@@ -5,7 +5,7 @@
 // item has a unique label, and the process records the labels that it receives.
 import { type Job, type JobsOptions, withBackend } from "bullmq";
 import { expect } from "vitest";
-import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
+import { bullmqBackend } from "../../shared/adapters/bullmq.ts";
 import type { KvClient, KvError, LiveMap } from "../../shared/client/client.ts";
 import type { BullMq } from "../clients/bullmq.ts";
 import { Peer } from "../coordinator/redis/pubsub/peer.ts";

@@ -5,7 +5,7 @@
 // But no part of one may stay behind and count as a job.
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "vitest";
-import { idOf, type JobRecord, type Locks } from "../../shared/client/adapters/bullmq/store/schema.ts";
+import { idOf, type JobRecord, type Locks } from "../../shared/adapters/bullmq/store/schema.ts";
 import type { KvClient } from "../../shared/client/client.ts";
 import { soon } from "../support/polling.ts";
 import type { Application, Ledger } from "./application.ts";

@@ -1,14 +1,9 @@
 // A queue whose keys an operator has deleted or put back, one kind of key at a time.
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test } from "vitest";
 import { startCluster, type TestCluster } from "../support/test-cluster.ts";
-import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
-import type { BullmqBackend } from "../../shared/client/adapters/bullmq/backend.ts";
-import {
-  type JobJson,
-  type JobOptions,
-  timePlace,
-  waitPlace,
-} from "../../shared/client/adapters/bullmq/store/schema.ts";
+import { bullmqBackend } from "../../shared/adapters/bullmq.ts";
+import type { BullmqBackend } from "../../shared/adapters/bullmq/backend.ts";
+import { type JobJson, type JobOptions, timePlace, waitPlace } from "../../shared/adapters/bullmq/store/schema.ts";
 import type { KvClient } from "../../shared/client/client.ts";
 import { addApp, operatorOf } from "../coordinator/redis/apps/shared-port.ts";
 import { PATIENT } from "../support/patient.ts";

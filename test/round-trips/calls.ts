@@ -2,11 +2,11 @@
 //
 // What scans stays in one partition, so that its pages do not depend on the keys of other rows.
 import { Queue, setDefaultBackendFactory } from "bullmq";
-import { addJob, bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
-import { KeyvStore } from "../../shared/client/adapters/keyv.ts";
-import { RateLimitStore } from "../../shared/client/adapters/rate-limit.ts";
-import { SessionStore } from "../../shared/client/adapters/session.ts";
-import { storageDriver } from "../../shared/client/adapters/unstorage.ts";
+import { addJob, bullmqBackend } from "../../shared/adapters/bullmq.ts";
+import { KeyvStore } from "../../shared/adapters/keyv.ts";
+import { RateLimitStore } from "../../shared/adapters/rate-limit.ts";
+import { SessionStore } from "../../shared/adapters/session.ts";
+import { storageDriver } from "../../shared/adapters/unstorage.ts";
 import type { KvClient, StandardSchema } from "../../shared/client/client.ts";
 
 interface Surroundings {

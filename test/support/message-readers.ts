@@ -38,7 +38,7 @@ const ALLOWED: Readonly<Record<string, Readonly<Record<string, number>>>> = {
   },
   "only text comes back: a job's failure from BullMQ, and the readiness line from a child": {
     "coordinator/cli/up/demo.ts": 1,
-    "shared/client/adapters/bullmq/backend-lifecycle.ts": 1,
+    "shared/adapters/bullmq/backend-lifecycle.ts": 1,
   },
   "it hides a prefix, whatever the wording": {
     "shared/client/requests/prefix.ts": 2,

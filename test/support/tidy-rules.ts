@@ -44,7 +44,7 @@ export const clientsStayOutside: Rule = (files) =>
 
 /** The folders of each part, from the bottom up. `.` stands for the files beside them. */
 const LAYERS: Readonly<Record<string, readonly string[]>> = {
-  shared: [".", "model metrics protocol", "net process", "client"],
+  shared: [".", "model metrics protocol", "net process", "client", "adapters"],
   "shared/client": [
     "context warnings",
     "values",
@@ -59,7 +59,6 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "live-query",
     ".",
     "embedded",
-    "adapters",
   ],
   "shared/client/collections": ["model", "values", "store", "queries", "live", "writes", "upkeep", "."],
   "storage-node": ["engine", "core", "."],

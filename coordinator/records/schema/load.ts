@@ -1,7 +1,7 @@
 // Loads the schema that `--schema <module>#<export>` names.
 import { existsSync } from "node:fs";
 import path from "node:path";
-import { keepWorkersIdle } from "../../../shared/client/adapters/bullmq/idle-workers.ts";
+import { keepWorkersIdle } from "../../../shared/adapters/bullmq/idle-workers.ts";
 import type { StandardSchema } from "../../../shared/client/values/schema.ts";
 import { asFields } from "../../../shared/json.ts";
 import { UsageError } from "../../../shared/usage-error.ts";

@@ -7,7 +7,7 @@ import { createRequire } from "node:module";
 import path from "node:path";
 import { pathToFileURL } from "node:url";
 import type * as Embedded from "../../../coordinator/embedded/embedded.ts";
-import type * as Backend from "../../../shared/client/adapters/bullmq.ts";
+import type * as Backend from "../../../shared/adapters/bullmq.ts";
 import type * as Client from "../../../shared/client/client.ts";
 
 interface Entries {

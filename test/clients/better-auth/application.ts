@@ -1,7 +1,7 @@
 // An application with Better Auth on Holdfast. Its mails go into an array.
 import type { CustomAdapter } from "better-auth/adapters";
-import type { Row } from "../../../shared/client/adapters/better-auth/where.ts";
-import { mapInChunks } from "../../../shared/client/adapters/common.ts";
+import type { Row } from "../../../shared/adapters/better-auth/where.ts";
+import { mapInChunks } from "../../../shared/adapters/common.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import type { Fields } from "../../../shared/json.ts";
 
@@ -36,7 +36,7 @@ export async function importAuth<Module>(name: string): Promise<Module> {
 export function importAdapter(): Promise<{
   readonly holdfastAdapter: (...args: unknown[]) => (options: object) => Adapter;
 }> {
-  return importAuth("../../../shared/client/adapters/better-auth.ts");
+  return importAuth("../../../shared/adapters/better-auth.ts");
 }
 
 export async function plugin(name: string, options: object = {}): Promise<object> {

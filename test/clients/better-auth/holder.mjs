@@ -4,7 +4,7 @@ import { setImmediate } from "node:timers/promises";
 import { apiKey } from "@better-auth/api-key";
 import { betterAuth } from "better-auth/minimal";
 import { admin, organization } from "better-auth/plugins";
-import { holdfastAdapter } from "../../../dist/shared/client/adapters/better-auth.js";
+import { holdfastAdapter } from "../../../dist/shared/adapters/better-auth.js";
 import { connect } from "../../../dist/shared/client/client.js";
 
 const LOOPS_PER_CALL = 2;

@@ -1,6 +1,6 @@
 // Reservations: who waits for whom, and for how long.
 import { beforeEach, expect, test, vi } from "vitest";
-import { Priority } from "../../../shared/client/adapters/better-auth/priority.ts";
+import { Priority } from "../../../shared/adapters/better-auth/priority.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { AUTH_RESERVATION_MS, AUTH_WAIT_MS_MAX } from "../../../shared/limits.ts";
 import { timeSource } from "../../../shared/process/time-source.ts";

@@ -1,6 +1,6 @@
 // A reservation and a turn never wait for each other (T17).
 import { describe, expect, test, vi } from "vitest";
-import { Priority, reservationKey } from "../../../shared/client/adapters/better-auth/priority.ts";
+import { Priority, reservationKey } from "../../../shared/adapters/better-auth/priority.ts";
 import { CLIENT_INTERNALS } from "../../../shared/client/requests/client-internals.ts";
 import { kv, otherClient } from "../../shared/client/collections/users.ts";
 import { runsBeside } from "../../shared/client/transactions/stores.ts";

@@ -1,7 +1,7 @@
 // One side of the comparison: BullMQ's classes on one backend, for the queues of one program.
 import { createHash } from "node:crypto";
 import type * as Bull from "bullmq";
-import { addJob } from "../../../shared/client/adapters/bullmq.ts";
+import { addJob } from "../../../shared/adapters/bullmq.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import type { BullMq, Closable } from "../bullmq.ts";
 import type { Options } from "./values.ts";

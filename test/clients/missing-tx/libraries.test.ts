@@ -5,10 +5,10 @@ import type { ServerResponse } from "node:http";
 import { withBackend } from "bullmq";
 import fastify, { type FastifyPluginCallback } from "fastify";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { addJob, bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
-import { KeyvStore } from "../../../shared/client/adapters/keyv.ts";
-import { RateLimitStore } from "../../../shared/client/adapters/rate-limit.ts";
-import { SessionStore } from "../../../shared/client/adapters/session.ts";
+import { addJob, bullmqBackend } from "../../../shared/adapters/bullmq.ts";
+import { KeyvStore } from "../../../shared/adapters/keyv.ts";
+import { RateLimitStore } from "../../../shared/adapters/rate-limit.ts";
+import { SessionStore } from "../../../shared/adapters/session.ts";
 import type { Transaction } from "../../../shared/client/client.ts";
 import { kv } from "../../shared/client/collections/users.ts";
 import { until } from "../../support/polling.ts";
@@ -180,7 +180,7 @@ test("a BullMQ worker shares its client with transactions, and runs its own", as
 
 test("addJob of another copy of the library takes a jobId", async () => {
   buildProgram();
-  const built = new URL("../../../dist/bundle/shared/client/adapters/bullmq.js", import.meta.url);
+  const built = new URL("../../../dist/bundle/shared/adapters/bullmq.js", import.meta.url);
   const copy = (await import(built.href)) as { readonly addJob: typeof addJob };
   const queue = new (withBackend(bullmqBackend(kv)).Queue)("copied", BULL);
   onTestFinished(() => queue.close());

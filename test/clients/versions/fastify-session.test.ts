@@ -3,7 +3,7 @@ import { promisify } from "node:util";
 import fastify, { type FastifyInstance, type FastifyPluginCallback, type FastifyRequest } from "fastify";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import type { TestCluster } from "../../../coordinator/testing/cluster.ts";
-import { type SessionData, SessionStore } from "../../../shared/client/adapters/session.ts";
+import { type SessionData, SessionStore } from "../../../shared/adapters/session.ts";
 import { type KvClient, KvError } from "../../../shared/client/client.ts";
 import { soon } from "../../support/polling.ts";
 import { PATIENT } from "../../support/patient.ts";

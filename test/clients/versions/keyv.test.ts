@@ -1,7 +1,7 @@
 // What Keyv 5 and 6 do differently with our store: keys, multi-key calls, and errors.
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { TestCluster } from "../../../coordinator/testing/cluster.ts";
-import { KeyvStore } from "../../../shared/client/adapters/keyv.ts";
+import { KeyvStore } from "../../../shared/adapters/keyv.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { HAS_PACKAGES, load } from "../packages.ts";

@@ -13,8 +13,8 @@ const PROGRAM = `import type { FastifySessionOptions } from "@fastify/session";
 import type { FastifySessionOptions as OlderOptions } from "fastify-session-11.1";
 import { Keyv as Keyv5 } from "keyv5";
 import { Keyv as Keyv6 } from "keyv6";
-import type { KeyvStore } from "${ROOT}/dist/shared/client/adapters/keyv.js";
-import type { SessionStore } from "${ROOT}/dist/shared/client/adapters/session.js";
+import type { KeyvStore } from "${ROOT}/dist/shared/adapters/keyv.js";
+import type { SessionStore } from "${ROOT}/dist/shared/adapters/session.js";
 
 declare const [store, sessions]: [KeyvStore, SessionStore];
 export const caches = [new Keyv5({ store }), new Keyv5(store), new Keyv6({ store }), new Keyv6(store)];

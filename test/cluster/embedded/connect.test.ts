@@ -5,7 +5,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { open } from "../../../coordinator/embedded/embedded.ts";
-import driver from "../../../shared/client/adapters/unstorage.ts";
+import driver from "../../../shared/adapters/unstorage.ts";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { openAnySession } from "../../../shared/client/connection/store-sessions.ts";
 import { nextIteration, sleep } from "../../../shared/process/timers.ts";

@@ -10,7 +10,7 @@ import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { withBackend } from "bullmq";
 import { RedisServer } from "../../../dist/coordinator/redis/server.js";
-import { bullmqBackend } from "../../../dist/shared/client/adapters/bullmq.js";
+import { bullmqBackend } from "../../../dist/shared/adapters/bullmq.js";
 import { connect } from "../../../dist/shared/client/client.js";
 import { NO_SECURITY } from "../../../dist/shared/net/security.js";
 import { grownBy } from "./census.mjs";

@@ -7,7 +7,7 @@ import path from "node:path";
 import { promisify } from "node:util";
 import { withBackend } from "bullmq";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
+import { bullmqBackend } from "../../../shared/adapters/bullmq.ts";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { longTest } from "../../support/long.ts";
 import { PATIENT } from "../../support/patient.ts";

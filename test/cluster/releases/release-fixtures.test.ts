@@ -11,7 +11,7 @@ import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
 import { open } from "../../../coordinator/embedded/embedded.ts";
 import { RedisServer } from "../../../coordinator/redis/server.ts";
 import type { TestCluster } from "../../../coordinator/testing/cluster.ts";
-import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
+import { bullmqBackend } from "../../../shared/adapters/bullmq.ts";
 import { connect, type Entry, type KvClient } from "../../../shared/client/client.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import { NO_SECURITY } from "../../../shared/net/security.ts";

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { afterEach, beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { RedisServer } from "../../../coordinator/redis/server.ts";
-import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
+import { bullmqBackend } from "../../../shared/adapters/bullmq.ts";
 import { connect as connectToday } from "../../../shared/client/client.ts";
 import { PACE_DEFAULT } from "../../../shared/limits.ts";
 import type { NodeId } from "../../../shared/model/record.ts";

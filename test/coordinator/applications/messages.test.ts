@@ -5,7 +5,7 @@ import net from "node:net";
 import { createInterface } from "node:readline";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { quoteWord } from "../../../coordinator/shell/words.ts";
-import { isOutage, rethrow, unreachable } from "../../../shared/client/adapters/bullmq/store/connection.ts";
+import { isOutage, rethrow, unreachable } from "../../../shared/adapters/bullmq/store/connection.ts";
 import { errorWithoutPrefix } from "../../../shared/client/requests/prefix.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { parseAddress } from "../../../shared/model/address.ts";

@@ -8,7 +8,7 @@ import { expect, test } from "vitest";
 import { open } from "../../../coordinator/embedded/embedded.ts";
 import { attach } from "../../../coordinator/embedded/stores.ts";
 import { CoordinatorServer } from "../../../coordinator/server/server.ts";
-import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
+import { bullmqBackend } from "../../../shared/adapters/bullmq.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import { openWith } from "../../../shared/client/embedded/open.ts";

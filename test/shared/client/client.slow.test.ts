@@ -3,8 +3,8 @@
 import { setTimeout as pause } from "node:timers/promises";
 import { promisify } from "node:util";
 import { afterEach, expect, test, vi } from "vitest";
-import { KeyvStore } from "../../../shared/client/adapters/keyv.ts";
-import { SessionStore } from "../../../shared/client/adapters/session.ts";
+import { KeyvStore } from "../../../shared/adapters/keyv.ts";
+import { SessionStore } from "../../../shared/adapters/session.ts";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
 import type { ConnectOptions } from "../../../shared/client/values/options.ts";
 import { KvError } from "../../../shared/errors.ts";

@@ -1,9 +1,9 @@
 // The calls of an ordinary application, none of which a failover may fail.
 import { promisify } from "node:util";
 import { Queue, setDefaultBackendFactory } from "bullmq";
-import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
-import { RateLimitStore } from "../../../shared/client/adapters/rate-limit.ts";
-import { type SessionData, SessionStore } from "../../../shared/client/adapters/session.ts";
+import { bullmqBackend } from "../../../shared/adapters/bullmq.ts";
+import { RateLimitStore } from "../../../shared/adapters/rate-limit.ts";
+import { type SessionData, SessionStore } from "../../../shared/adapters/session.ts";
 import type { Collection, KvClient, LockOptions, StandardSchema } from "../../../shared/client/client.ts";
 import { sleep } from "./application.ts";
 

@@ -1,5 +1,5 @@
 // The job queues of the BullMQ adapter, counted from their keys (see
-// shared/client/adapters/bullmq/store/schema.ts). Each queue has a key such as `bullmq~bull:mail`.
+// shared/adapters/bullmq/store/schema.ts). Each queue has a key such as `bullmq~bull:mail`.
 // All of its keys begin with its client's prefix, if there is one (see queue-prefixes.js).
 //
 // The page reads the head of each list, and lets the cluster count a longer one. Only the first

@@ -1,5 +1,5 @@
 // One application of the oracle, with its users' browsers and mailboxes. It records each answer.
-import type { Row } from "../../../../shared/client/adapters/better-auth/where.ts";
+import type { Row } from "../../../../shared/adapters/better-auth/where.ts";
 import type { KvClient } from "../../../../shared/client/client.ts";
 import type { Fields } from "../../../../shared/json.ts";
 import { Application, plugin, whereOf } from "../application.ts";

@@ -2,7 +2,7 @@
 import { Queue } from "bullmq";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { sharedDirectory } from "../../../../coordinator/embedded/sharing/shared-directory.ts";
-import { addJob, bullmqBackend } from "../../../../shared/client/adapters/bullmq.ts";
+import { addJob, bullmqBackend } from "../../../../shared/adapters/bullmq.ts";
 import { attempt, type KvClient } from "../../../../shared/client/client.ts";
 import { ADMIN, TeamCluster } from "../../../applications/team-cluster.ts";
 import { data, opened, openedElsewhere, useDataDirectories } from "../../../coordinator/embedded/folders.ts";

@@ -1,7 +1,7 @@
 // Options that a call cannot use are refused before it does anything.
 import { expect, test, vi } from "vitest";
 import { open } from "../../../../coordinator/embedded/embedded.ts";
-import { KeyvStore } from "../../../../shared/client/adapters/keyv.ts";
+import { KeyvStore } from "../../../../shared/adapters/keyv.ts";
 import type { KvClient } from "../../../../shared/client/client.ts";
 import { toArray } from "../../../support/to-array.ts";
 import { useStore } from "../transactions/stores.ts";

@@ -3,7 +3,7 @@ import { promisify } from "node:util";
 import { runInNewContext } from "node:vm";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { startCluster, type TestCluster } from "../../../support/test-cluster.ts";
-import { type SessionData, SessionStore } from "../../../../shared/client/adapters/session.ts";
+import { type SessionData, SessionStore } from "../../../../shared/adapters/session.ts";
 import type { KvClient } from "../../../../shared/client/client.ts";
 import { PATIENT } from "../../../support/patient.ts";
 

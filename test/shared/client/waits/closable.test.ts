@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { Readable } from "node:stream";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { startCluster, type TestCluster } from "../../../support/test-cluster.ts";
-import { KeyvStore } from "../../../../shared/client/adapters/keyv.ts";
+import { KeyvStore } from "../../../../shared/adapters/keyv.ts";
 import { connect, type KvClient } from "../../../../shared/client/client.ts";
 import { openSession } from "../../../../shared/client/connection/session.ts";
 import { DEADLINE_MS_MAX } from "../../../../shared/limits.ts";
