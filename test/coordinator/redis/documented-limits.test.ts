@@ -1,4 +1,5 @@
-// Reaches the Redis limits of docs/limits.md on a real cluster, and goes one step beyond them.
+// Reaches the Redis limits of docs/limits.md and docs/reference/limits.md on a real cluster, and
+// goes one step beyond them.
 import { connect } from "node:net";
 import { text as readAll } from "node:stream/consumers";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";

@@ -11,7 +11,7 @@ export const ENVIRONMENT_SECTION = `## Environment variables
 | \`HOLDFAST_HEALTHCHECK\` | the image's health check | The port to ping, by default \`7401\`. A storage node needs its own, such as \`5001\`. With \`8001 --ready\`, it asks that HTTP port for \`/readyz\` instead |
 | \`OPTIONS\` | the [systemd units](../../deploy/README.md#systemd) | Further options for the unit's command, from its \`.env\` file in \`/etc/holdfast\` |
 | \`POD_NAME\`, \`NAMESPACE\`, \`ZONE\` | the [Kubernetes manifest](../../deploy/README.md#kubernetes) | A pod's address, and a node's id and zone. The manifest sets them itself |
-| \`NODE_OPTIONS\` | Node.js, the import of records | \`--max-old-space-size\` sets the heap, and with it the [memory for clients](../limits.md#memory-for-clients) and the largest file that an import can check |
+| \`NODE_OPTIONS\` | Node.js, the import of records | \`--max-old-space-size\` sets the heap, and with it the [memory for clients](limits.md#memory-for-clients) and the largest file that an import can check |
 | \`NO_COLOR\` | commands | Any text switches colours off |
 | \`TZ\` | commands | The time zone of a time that you type without an offset, as for a restore |
 | \`_\` | servers, commands | Your shell sets it. If it names \`nohup\`, and the output goes to a file, the process ignores a hang-up |
