@@ -1,12 +1,12 @@
 // Digests of a slot's key ranges, called parts, for anti-entropy (C13). They are computed lazily, a
 // few at a time, and from then on updated incrementally with the slot's digest.
 
+import { partitionPoint } from "../../shared/binary-search.ts";
 import { type Digest, EMPTY_DIGEST, isPartBoundary, entryDigest, toggle } from "../../shared/model/hash.ts";
 import { PAGE_BYTES } from "../../shared/limits.ts";
 import { compare, compareKeys, nextKey, type Version, ZERO } from "../../shared/model/record.ts";
 import { PASSED_MAX, type ScannedPage, type ScanRange } from "./engine.ts";
 import type { Part, PartsPage } from "./slot-summary.ts";
-import { firstAfter } from "./sorted.ts";
 
 interface PartState {
   /** Undefined until it is first requested. */
@@ -41,7 +41,7 @@ export class RangeDigests {
 
   /** Updates a register's contribution to the digest. Undefined: it contributes nothing. */
   changed(key: string, before: Digest | undefined, after: Digest | undefined): void {
-    const place = firstAfter(this.#parts, ({ end }) => (end === undefined || compareKeys(end, key) >= 0 ? 1 : -1));
+    const place = partitionPoint(this.#parts, ({ end }) => end !== undefined && compareKeys(end, key) < 0);
     const part = this.#partAt(place);
     if ((before === undefined) !== (after === undefined) && isPartBoundary(key)) {
       // One part becomes two, or two become one.
@@ -68,7 +68,7 @@ export class RangeDigests {
     let bytes = 0;
     const isPastCursor = (end: string | undefined): boolean =>
       end === undefined || after === undefined || compareKeys(end, after) > 0;
-    const first = firstAfter(this.#parts, ({ end }) => (isPastCursor(end) ? 1 : -1));
+    const first = partitionPoint(this.#parts, ({ end }) => !isPastCursor(end));
     for (let place = first; parts.length === 0 || (effort.keys < keysMax && bytes < PAGE_BYTES); place++) {
       if (!this.#complete(place, registers, effort)) break;
       const { digest = EMPTY_DIGEST, end } = this.#partAt(place);

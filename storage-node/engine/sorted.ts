@@ -1,29 +1,15 @@
-// Sorted arrays: binary search, range reads, and merging a few new items into many.
+// Sorted arrays: range reads, and merging a few new items into many.
 
+import { partitionPoint } from "../../shared/binary-search.ts";
 import { compareKeys } from "../../shared/model/record.ts";
 import type { KeyRange } from "./engine.ts";
 
 /** Sorting more new items at once would stall the node for too long. */
 export const UNSORTED_MAX = 1024;
 
-/** Negative, 0 or positive if the item is before, at or after the target. */
-export type Order<Item> = (item: Item) => number;
-
-/** Binary search: the index of the first of `count` items that is after the target. */
-export function firstAfter<Item>(sorted: readonly Item[], order: Order<Item>, count = sorted.length): number {
-  let low = 0;
-  let high = count;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (order(sorted[middle] as Item) <= 0) low = middle + 1;
-    else high = middle;
-  }
-  return low;
-}
-
 /** The index of the first item whose key is not before this one. */
 export function placeOfKey<Item>(sorted: readonly Item[], keyOf: (item: Item) => string, key: string): number {
-  return key === "" ? 0 : firstAfter(sorted, (item) => (compareKeys(keyOf(item), key) < 0 ? -1 : 1));
+  return key === "" ? 0 : partitionPoint(sorted, (item) => compareKeys(keyOf(item), key) < 0);
 }
 
 /** The first `limit` items whose keys are in a range, in its direction. */
@@ -69,7 +55,7 @@ export function insertSorted<Item>(sorted: Item[], added: Item[], compare: (a: I
     const item = added[left - 1] as Item;
     // New keys often come in runs, such as the next jobs of a queue.
     const isNeighbour = end > 0 && compare(sorted[end - 1] as Item, item) <= 0;
-    const place = isNeighbour ? end : firstAfter(sorted, (other) => compare(other, item), end);
+    const place = isNeighbour ? end : partitionPoint(sorted, (other) => compare(other, item) <= 0, 0, end);
     for (let at = end - 1; at >= place; at--) sorted[at + left] = sorted[at] as Item;
     sorted[place + left - 1] = item;
     end = place;

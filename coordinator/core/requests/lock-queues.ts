@@ -9,6 +9,7 @@
 //
 // A queue is sorted by ticket. A client with many waiters draws their tickets in advance, and keeps
 // most of them to itself (shared/client/locks/lock-waiters.ts).
+import { partitionPoint } from "../../../shared/binary-search.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { LOCK_QUEUES_BYTES_MAX } from "../../../shared/limits.ts";
 import type { WireValue } from "../../../shared/model/record.ts";
@@ -149,11 +150,5 @@ function firstOf({ sorted }: Queue): Waiter | undefined {
 
 /** How many waiters have a later ticket. */
 function countAfter({ sorted }: Queue, ticket: number): number {
-  let [low, high] = [0, sorted.length];
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if ((sorted[middle] as Waiter).ticket > ticket) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return partitionPoint(sorted, (waiter) => waiter.ticket > ticket);
 }

@@ -6,6 +6,7 @@
 // The ring only says which nodes a slot prefers. How many slots each node gets is decided by
 // placement.ts, because random tokens alone would give some nodes far more than others.
 
+import { partitionPoint } from "../../../shared/binary-search.ts";
 import { assert } from "../../../shared/assert.ts";
 import { hash32 } from "../../../shared/model/hash.ts";
 import { WEIGHT_MAX } from "../../../shared/limits.ts";
@@ -54,14 +55,8 @@ export function buildRing(nodes: readonly RingNode[], seed: number): Ring {
 
 /** Index of the first token at or after `token`, wrapping to 0. The ring must not be empty. */
 export function firstTokenAt(ring: Ring, token: number): number {
-  let low = 0;
-  let high = ring.tokens.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (ring.tokens[middle]! < token) low = middle + 1;
-    else high = middle;
-  }
-  return low === ring.tokens.length ? 0 : low;
+  const index = partitionPoint(ring.tokens, (other) => other < token);
+  return index === ring.tokens.length ? 0 : index;
 }
 
 function tokenPoints(nodes: readonly RingNode[], seed: number): number[] {

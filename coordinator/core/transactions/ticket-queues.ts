@@ -1,5 +1,7 @@
 // For each key, the claims that name it, sorted by ticket (turns.ts).
 
+import { partitionPoint } from "../../../shared/binary-search.ts";
+
 interface Ticketed {
   /** Lower is older. */
   readonly ticket: number;
@@ -40,11 +42,5 @@ export class TicketQueues<Claim extends Ticketed> {
 }
 
 function countOlder(queue: readonly Ticketed[], { ticket }: Ticketed): number {
-  let [low, high] = [0, queue.length];
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if ((queue[middle] as Ticketed).ticket < ticket) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return partitionPoint(queue, (other) => other.ticket < ticket);
 }

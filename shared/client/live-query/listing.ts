@@ -1,4 +1,5 @@
 // The keys under the prefix of a scan, in those spans of it that a live query has read (W16).
+import { partitionPoint } from "../../binary-search.ts";
 import { KEY_BYTES_MAX } from "../../limits.ts";
 import { compareKeys, nextKey } from "../../model/record.ts";
 
@@ -85,13 +86,7 @@ export class Listing {
   }
 
   #countBefore(key: string): number {
-    let [low, high] = [0, this.#keys.length];
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (compareKeys(this.#keys[middle] as string, key) < 0) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return partitionPoint(this.#keys, (other) => compareKeys(other, key) < 0);
   }
 }
 

@@ -9,6 +9,7 @@
 // lmdb is upgraded.
 
 import { closeSync, openSync, readSync } from "node:fs";
+import { partitionPoint } from "../../../shared/binary-search.ts";
 import { fstatSync } from "../../../shared/process/stat-calls.ts";
 import { isIoError } from "../wal/files.ts";
 
@@ -290,15 +291,8 @@ function placesOf(
   isBranch: boolean,
   { from, to }: WalkOptions,
 ): [number, number] {
-  const firstFrom = (key: Buffer): number => {
-    let [low, high] = [Number(isBranch), nodes.length];
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (order(name, (nodes[middle] as Node).key, key) < 0) low = middle + 1;
-      else high = middle;
-    }
-    return low;
-  };
+  const firstFrom = (key: Buffer): number =>
+    partitionPoint(nodes, (node) => order(name, node.key, key) < 0, Number(isBranch));
   return [from ? firstFrom(from) - Number(isBranch) : 0, to ? firstFrom(to) : nodes.length];
 }
 

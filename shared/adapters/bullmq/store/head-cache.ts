@@ -3,6 +3,8 @@
 // It is loaded by a scan, and then updated from commits. It may be stale: a claim validates the
 // job's record, so a stale entry only costs a retry.
 
+import { partitionPoint } from "../../../binary-search.ts";
+
 const PAGE_KEYS = 1_000;
 const KEYS_MAX = 10 * PAGE_KEYS;
 /** Below this size, the cache refills in the background. */
@@ -100,14 +102,8 @@ export class HeadCache {
     for (const change of changes) change();
   }
 
-  /** Binary search: the key's index, or its insertion point. */
+  /** The key's index, or its insertion point. */
   #find(key: string): number {
-    let [low, high] = [this.#start, this.#keys.length];
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      if ((this.#keys[middle] as string) < key) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return partitionPoint(this.#keys, (other) => other < key, this.#start);
   }
 }
