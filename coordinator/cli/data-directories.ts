@@ -8,7 +8,8 @@ import { ASIDE, EMBEDDED_MARKER, storeDirectory } from "../../shared/process/dat
 import { HeldElsewhereError, lockDataDirectory } from "../../shared/process/data-lock.ts";
 import { DirectoryInUseError, type DirectoryLock } from "../../shared/process/directory-lock.ts";
 import { kernelHolder } from "../../shared/process/kernel-lock.ts";
-import { causeOf, ownerFor } from "../../shared/process/ownership.ts";
+import { ownerFor } from "../../shared/process/ownership.ts";
+import { causeOf } from "../../shared/process/denied-files.ts";
 import { statSync } from "../../shared/process/stat-calls.ts";
 import { isAllowed } from "../../shared/process/user.ts";
 import { shellWord } from "../../shared/text.ts";

@@ -12,7 +12,7 @@ import type { Address } from "../../shared/model/address.ts";
 import { preferAccepts } from "../../shared/net/accepting.ts";
 import { BACKLOG } from "../../shared/net/listener.ts";
 import { clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } from "../../shared/process/timers.ts";
-import { rawProblem } from "./answers.ts";
+import { rawProblem } from "./error-answers.ts";
 
 const END_STREAMS_MS = 20;
 /** For a request that is on its way when the server closes, and for the last answers. */

@@ -4,7 +4,8 @@
 // as the OpenAPI document. It works without scripts.
 
 import { ERRORS, KvError } from "../../shared/errors.ts";
-import { problemOf, ref } from "./answers.ts";
+import { ref } from "./answers.ts";
+import { problemOf } from "./error-answers.ts";
 import { PAGE_HEADERS } from "./console/page.ts";
 import { curlOf, exampleOf, exampleRequest } from "./examples.ts";
 import { openApi } from "./openapi.ts";

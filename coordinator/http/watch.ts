@@ -10,7 +10,7 @@ import type { FastifyReply } from "fastify";
 import { KvError } from "../../shared/errors.ts";
 import type { WatchAnswer } from "../../shared/protocol/client-messages.ts";
 import { withHistory } from "../../shared/protocol/cursor.ts";
-import { asksFor } from "./answers.ts";
+import { asksFor } from "./negotiation.ts";
 import type { Backend, Following, RawAnswer } from "./backend.ts";
 import type { Route } from "./routes.ts";
 import { WATCH_QUERY } from "./schemas.ts";

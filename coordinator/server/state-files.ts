@@ -20,7 +20,8 @@ import { DirectoryInUseError, LOCK_FILE, lockDirectory } from "../../shared/proc
 import { renameFileBlocking, syncDirectoryBlocking } from "../../shared/process/file-system.ts";
 import type { ClusterId } from "../../shared/model/record.ts";
 import { clearTimeout, setTimeout } from "../../shared/process/timers.ts";
-import { causeOf, makeDirectory, writeForOwnerBlocking } from "../../shared/process/ownership.ts";
+import { makeDirectory, writeForOwnerBlocking } from "../../shared/process/ownership.ts";
+import { causeOf } from "../../shared/process/denied-files.ts";
 import { readFileSync, rmSync } from "../../shared/process/stat-calls.ts";
 import { IS_WINDOWS } from "../../shared/process/windows.ts";
 import type { LocalVoterFile } from "../core/election/local-voter.ts";

@@ -26,7 +26,7 @@ import { bootId, isOnLocalDisk, placeOf, shortHash } from "./machine.ts";
 import { isThreadRecord, recordThread } from "./thread-record.ts";
 import { announceAt, closeAll, type Held, listenerAt } from "./unix-sockets.ts";
 import { IS_WINDOWS } from "./windows.ts";
-import { chownAdvice } from "./ownership.ts";
+import { chownAdvice } from "./denied-files.ts";
 import { rmSync, statSync } from "./stat-calls.ts";
 import { isAllowed } from "./user.ts";
 

@@ -3,28 +3,16 @@
 //
 // Every file, folder and socket of a store is created through this module. It changes only what it
 // has just created, and never the target of a link. A `chown` that fails is ignored, because some
-// file systems and containers refuse it. `causeOf` then tells the owner what to type.
+// file systems and containers refuse it. denied-files.ts then tells the owner what to type.
 
-import {
-  closeSync,
-  constants,
-  fchownSync,
-  lchownSync,
-  mkdirSync,
-  openSync,
-  readdirSync,
-  realpathSync,
-  writeFileSync,
-} from "node:fs";
+import { closeSync, fchownSync, lchownSync, mkdirSync, openSync, readdirSync, writeFileSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import path from "node:path";
-import { shellWord } from "../text.ts";
 import { ASIDE, storeDirectory } from "./data-directory.ts";
 import { lstatSync, statSync } from "./stat-calls.ts";
-import { isAllowed, userId } from "./user.ts";
-import { IS_WINDOWS } from "./windows.ts";
+import { userId } from "./user.ts";
 
-const ROOT = 0;
+export const ROOT = 0;
 /** The table stands in for a format file that is lost. */
 const OWNED_FILES = ["format.json", "table/data.mdb"];
 /** The deepest folder of a store is up/A/table/copy. */
@@ -53,7 +41,7 @@ function inheritedOwner(folder: string): Owner | undefined {
 }
 
 /** Undefined unless it is the folder of a node, or that of `open` and `up`, which has nodes. */
-function storeOwner(folder: string): Owner | undefined {
+export function storeOwner(folder: string): Owner | undefined {
   const own = nodeOwner(folder);
   if (own) return own;
   // A node that starts empty keeps the owner of the files that it has set aside.
@@ -64,7 +52,7 @@ function storeOwner(folder: string): Owner | undefined {
     .find(Boolean);
 }
 
-function hasNodes(folder: string): boolean {
+export function hasNodes(folder: string): boolean {
   return folder === storeDirectory(path.dirname(folder));
 }
 
@@ -75,7 +63,7 @@ function nodeOwner(node: string): Owner | undefined {
 }
 
 /** Itself and those above it that can be in the same store, the nearest first. */
-function foldersAround(folder: string): string[] {
+export function foldersAround(folder: string): string[] {
   return LEVELS_UP.map((up) => path.resolve(folder, up));
 }
 
@@ -132,40 +120,8 @@ export function makeDirectory(directory: string, owner?: Owner): void {
   }
 }
 
-/**
- * The message of an error. For EACCES in a store, it adds the file's owner and the `chown` to type.
- * @param directory Counts as a store even if it is empty, or cannot be read.
- */
-export function causeOf(error: unknown, directory?: string): string {
-  if (!(error instanceof Error)) return String(error);
-  const { code, message, path: file } = error as NodeJS.ErrnoException;
-  const advice = code === "EACCES" && file !== undefined ? chownAdvice(file, directory) : undefined;
-  return advice === undefined ? message : `${message}. ${advice}`;
-}
-
-/** For a file that this process may not use. Undefined if no `chown` in a store would help. */
-export function chownAdvice(file: string, directory?: string): string | undefined {
-  if (IS_WINDOWS) return undefined;
-  // If the file is missing, hidden or our own, a folder is in the way.
-  for (const denied of foldersAround(file)) {
-    const uid = attempt(() => statSync(denied).uid);
-    if (uid === undefined || uid === userId() || isAllowed(denied, constants.R_OK | constants.W_OK)) continue;
-    const stores = foldersAround(denied).filter(storeOwner);
-    const store = stores.find(hasNodes) ?? stores[0];
-    const isInside = directory !== undefined && foldersAround(denied).includes(path.resolve(directory));
-    if (store === undefined && !isInside) return undefined;
-    // Never recursive for an unknown folder, because a mistyped path may be /var/lib.
-    const command = `sudo chown ${store === undefined ? "" : "-R "}${userId()}:${process.getegid?.()}`;
-    const target = shellWord(attempt(() => realpathSync(store ?? denied)) ?? denied);
-    const asOwner = `Run this with \`sudo -u '#${uid}'\`. If that user should lose the store, type`;
-    const who = uid === ROOT ? "root. Type" : `the user with id ${uid}. ${asOwner}`;
-    return `${denied} belongs to ${who} \`${command} ${target}\``;
-  }
-  return undefined;
-}
-
 /** Undefined if the system refuses it. */
-function attempt<Result>(call: () => Result): Result | undefined {
+export function attempt<Result>(call: () => Result): Result | undefined {
   try {
     return call();
   } catch {

@@ -8,7 +8,8 @@ import { connect, createServer, type Server, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { basename, dirname, join, resolve as absolute } from "node:path";
 import { IS_WINDOWS } from "./windows.ts";
-import { chownAdvice, giveToOwner, ownerFor } from "./ownership.ts";
+import { giveToOwner, ownerFor } from "./ownership.ts";
+import { chownAdvice } from "./denied-files.ts";
 import { lstatSync, rmSync } from "./stat-calls.ts";
 
 const ANSWER_TIMEOUT_MS = 1000;

@@ -1,5 +1,5 @@
 import { afterEach, expect, test } from "vitest";
-import { DelayMonitor } from "../../storage-node/metrics.ts";
+import { DelayMonitor } from "../../storage-node/delay-monitor.ts";
 import { EngineCounters } from "../../storage-node/engine/engine.ts";
 import { soon } from "../support/polling.ts";
 

@@ -20,7 +20,7 @@ import { deniedLockText, recordedPid } from "../../../shared/process/data-lock.t
 import { DirectoryInUseError, LOCK_FILE, lockHolder } from "../../../shared/process/directory-lock.ts";
 import { syncDirectoryBlocking } from "../../../shared/process/file-system.ts";
 import { isAllowed } from "../../../shared/process/user.ts";
-import { causeOf } from "../../../shared/process/ownership.ts";
+import { causeOf } from "../../../shared/process/denied-files.ts";
 import { lstatSync } from "../../../shared/process/stat-calls.ts";
 import { checkNode, formatIsMissing } from "../../embedded/damage.ts";
 import { UsageError } from "../../shell/failure.ts";

@@ -18,7 +18,7 @@ import { Stream } from "../../../shared/client/streams/stream.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { TimeSlice } from "../../../shared/process/time-slice.ts";
 import { clearInterval, clearTimeout, nextIteration, setInterval, setTimeout } from "../../../shared/process/timers.ts";
-import { problemOf } from "../answers.ts";
+import { problemOf } from "../error-answers.ts";
 import { countWithOutput } from "../client-memory.ts";
 import type { StreamLease } from "../leader/clients.ts";
 import { beginEvents, positionEvent, RETRY_MS } from "../watch.ts";

@@ -7,7 +7,7 @@ import type { ClusterFile } from "../../model/cluster-state.ts";
 import { KvError } from "../../errors.ts";
 import { isEmbeddedAddress } from "../../model/embedded-address.ts";
 import { PORT_FILE, storeDirectory } from "../../process/data-directory.ts";
-import { causeOf } from "../../process/ownership.ts";
+import { causeOf } from "../../process/denied-files.ts";
 import { readFileSync } from "../../process/stat-calls.ts";
 
 /** Returns undefined if there is no such file. @throws KvError if it is damaged, or too new */

@@ -1,7 +1,7 @@
 // The probes. /livez only reports that the process answers. /readyz reports whether it can serve
 // clients.
 import { afterEach, expect, test } from "vitest";
-import { problemOf } from "../../../coordinator/http/answers.ts";
+import { problemOf } from "../../../coordinator/http/error-answers.ts";
 import { notReady } from "../../../coordinator/http/health.ts";
 import { until } from "../../support/polling.ts";
 import { closeAll, RestCluster, type HttpAnswer } from "./rest.ts";
