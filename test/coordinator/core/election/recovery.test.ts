@@ -140,3 +140,11 @@ test("the new state keeps members and slots, and a plan changes if the answers c
   expect(isSamePlan(plan, { ...plan, epoch: plan.epoch + 1 })).toBe(true);
   expect(isSamePlan(plan, other)).toBe(false);
 });
+
+test("the new state marks the members that did not answer, so that they copy their files (M13)", () => {
+  const plan = planRecovery(CLUSTER, [witness("A"), witness("D")]);
+  if (!plan) throw new Error("no plan");
+  const { members, lostBefore } = recoveredState(plan, "rescuer" as OwnerId);
+  expect(ids(members.filter(({ missedLoss }) => missedLoss !== undefined))).toEqual(["B", "C", "E"]);
+  expect(lostBefore).toEqual([plan.epoch, 0]);
+});
