@@ -2,6 +2,7 @@
 // docs/failures.md. That gives up confirmed writes, so the simulator's checks cannot judge it.
 // Here the cluster must serve again, and have every write from before the oldest copy, and every
 // one that it has confirmed since it serves again.
+import { copiesOf, goBackTo } from "../../../simulation/scripts/old-data.ts";
 import { expect, test } from "vitest";
 import { A, B, C, FIRST, ScriptedCluster, SECOND } from "../../../simulation/scripts/script.ts";
 import { replaceC } from "../../../simulation/scripts/votes.ts";
@@ -12,6 +13,22 @@ import { SEED } from "../../../support/seed.ts";
 
 const OTHER_KEY = "other";
 const SEEDS = Array.from({ length: LONG ? 60 : 3 }, (_, index) => SEED + index);
+
+test("M13: status names a member that has yet to copy its files, and is silent afterwards", () => {
+  const cluster = new ScriptedCluster(1, new Set(), { members: 3, slots: 4 });
+  const old = copiesOf(cluster, A, C);
+  cluster.put("confirmed");
+  goBackTo(cluster, old);
+  const letCopy = cluster.drop(({ message }) => message["op"] === "keepfiles");
+  cluster.world.startNode(B);
+  cluster.world.runFor(5_000);
+  expect(cluster.must({ op: "status" })["nodes"]).toContainEqual(
+    expect.objectContaining({ id: "B", problem: expect.stringContaining("so it copies its files before it serves") }),
+  );
+  letCopy();
+  cluster.world.runFor(30_000);
+  expect(JSON.stringify(cluster.must({ op: "status" }))).not.toMatch(/uncopied|copies its files/);
+});
 
 test.each(SEEDS)("N11: a cluster goes back to old copies with --accept-old-data (seed %i)", (seed) => {
   const members = 1 + (seed % 3);
