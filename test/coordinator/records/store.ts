@@ -50,9 +50,13 @@ export async function openStore(): Promise<void> {
   shell = { connect, ...(client && { client }) };
 }
 
-export function run(line: string, input: string | Buffer = "", options: RunOptions = {}): Promise<Printed> {
+/** A command prints these once it has run for two seconds, which depends on the machine. */
+const PROGRESS = /^(?:(?:import|export|restore|check|repair|drop-index|tenants): |read the types of ).*\n/gm;
+
+export async function run(line: string, input: string | Buffer = "", options: RunOptions = {}): Promise<Printed> {
   const words = splitWords(line).map(({ text }) => text);
-  return runWords(words, { ...shell, input: Readable.from([input]), ...options });
+  const printed = await runWords(words, { ...shell, input: Readable.from([input]), ...options });
+  return { ...printed, errors: printed.errors.replaceAll(PROGRESS, "") };
 }
 
 /** Runs the commands that a message names. */
