@@ -96,6 +96,17 @@ describe.skipIf(!HAS_PACKAGES)("import", () => {
     expect(await stored()).toEqual(expected instanceof RegExp ? [] : [{ id: "1", a: expected }]);
   });
 
+  test("an empty cell is absent in the variant of a union that lacks its field", async () => {
+    const variants = `it.object({ id: it.string(), kind: it.literal("box"), size: it.number() }),
+      it.object({ id: it.string(), kind: it.literal("bag") })`;
+    const schema = compiled("zod", `return it.discriminatedUnion("kind", [${variants}])`);
+    const { errors } = await runWith(schema, "import -", "id,kind,size\n1,box,3\n2,bag,");
+    expect(await stored(), errors).toEqual([
+      { id: "1", kind: "box", size: 3 },
+      { id: "2", kind: "bag" },
+    ]);
+  });
+
   test("it names each refused row, and stores none", async () => {
     const wrong = Array.from({ length: 30 }, (_, at) => ({ id: `x${at}`, email: "x", age: 1 }));
     const rows = [ANN, { ...BOB, email: "ANN@example.org" }, { ...BOB, age: null }, ...wrong];

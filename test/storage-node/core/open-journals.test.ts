@@ -1,4 +1,5 @@
 // Which keys a node refuses to its clients because of a transaction (Q3).
+import { OwnTime } from "../../../shared/model/cluster-time.ts";
 import { expect, test } from "vitest";
 import { journalNames } from "../../../shared/model/journal.ts";
 import { FIRST, KEY, type Message, NodeBench, SEED, SLOT, write } from "../../support/node-bench.ts";
@@ -19,6 +20,17 @@ test("a listed key is served as soon as the node has its write", () => {
   expect(isServed(node)).toBe(false);
   node.ask([write([1, 5])]);
   expect(isServed(node)).toBe(true);
+});
+
+test.each([
+  ["begins with", { from: KEY, to: "b" }, undefined],
+  ["begins after", { from: `${KEY}s`, to: "b" }, 0],
+  ["ends before", { from: "a", to: KEY }, 0],
+])("a range that %s a listed key is counted only without it (Q4)", (_where, range, count) => {
+  const node = NodeBench.member();
+  node.ask([journal(6, 5)]);
+  node.node.ownTime = new OwnTime(0, () => 1_000);
+  expect(node.node.alone.countAlone(SLOT, { ...range, reverse: false, values: false }, 0)?.count).toBe(count);
 });
 
 test.each([
