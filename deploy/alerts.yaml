@@ -154,7 +154,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The Redis collection {{ $labels.key | printf "%q" }} has reached {{ $value | humanizePercentage }} of its size limit.
-          action: Remove members, or keep this data in Redis. A full collection refuses writes, and Celery or Sidekiq then lose jobs.
+          action: Remove members, or keep this data in Redis. A full collection refuses writes.
       - alert: HoldfastFollowerBehind
         # Also if the follower has not connected to a new leader: its series of the last 30 days is gone.
         expr: >-

@@ -25,19 +25,38 @@ interface Queue {
   close(): Promise<void>;
 }
 
-describe.skipIf(!HAS_PACKAGES)("Bull 4 (test/clients/install installs it)", () => {
+const queueAt = (port: RedisPort, name: string): Queue =>
+  new (load<new (name: string, url: string) => Queue>("bull"))(name, port.url);
+
+test.skipIf(!HAS_PACKAGES)("without --blocking-pops, a worker of Bull fails before it takes a job", async () => {
+  await using port = await startPort();
+  const queue = queueAt(port, "jobs");
+  try {
+    await queue.add({ number: 1 });
+    const outcome = await new Promise((resolve) => {
+      queue.on("error", (error: Error) => resolve(error.message));
+      void queue.process(2, async (job) => resolve(`took the job ${job.id}`));
+    });
+    expect(outcome).toMatch(/^NOPERM .* --blocking-pops$/);
+    expect(await queue.getJobCounts()).toMatchObject({ waiting: 1, active: 0 });
+  } finally {
+    await queue.close();
+  }
+});
+
+describe.skipIf(!HAS_PACKAGES)("Bull 4 with --blocking-pops (test/clients/install installs it)", () => {
   let port: RedisPort;
   const queues: Queue[] = [];
   const errors: string[] = [];
 
   function open(name: string): Queue {
-    const queue = new (load<new (name: string, url: string) => Queue>("bull"))(name, port.url);
+    const queue = queueAt(port, name);
     queues.push(queue.on("error", (error: Error) => errors.push(error.message)));
     return queue;
   }
 
   beforeAll(async () => {
-    port = await startPort();
+    port = await startPort({ blockingPops: true });
   });
   afterEach(async () => {
     const seen = [...errors];

@@ -1,7 +1,7 @@
 // A cluster in this process with a Redis port, for the tests in this folder.
-import { RedisServer } from "../../coordinator/redis/server.ts";
+import { RedisServer, type RedisServerOptions } from "../../coordinator/redis/server.ts";
 import type { KvClient } from "../../shared/client/client.ts";
-import { NO_SECURITY, type Security } from "../../shared/net/security.ts";
+import { NO_SECURITY } from "../../shared/net/security.ts";
 import { PATIENT } from "../support/patient.ts";
 import { startSmallCluster } from "./small-cluster.ts";
 
@@ -14,12 +14,12 @@ export interface RedisPort extends AsyncDisposable {
 
 /** @param options `security` is that of the port. The cluster has none. */
 export async function startPort(
-  options: { readonly devCommands?: boolean; readonly security?: Security } = {},
+  options: Partial<Pick<RedisServerOptions, "devCommands" | "blockingPops" | "security">> = {},
 ): Promise<RedisPort> {
-  const { devCommands = false, security = NO_SECURITY } = options;
+  const { security = NO_SECURITY } = options;
   const cluster = await startSmallCluster();
   const kv = await cluster.connect(PATIENT);
-  const server = await RedisServer.start({ host: "127.0.0.1", port: 0, kv, security, devCommands, log: () => {} });
+  const server = await RedisServer.start({ ...options, host: "127.0.0.1", port: 0, kv, security, log: () => {} });
   return {
     port: Number(server.address.split(":")[1]),
     url: `${security.credentials.tls === undefined ? "redis" : "rediss"}://${server.address}`,

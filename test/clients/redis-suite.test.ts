@@ -50,7 +50,7 @@ test.skipIf(REDIS_SOURCE === undefined)(
     const listed = readFileSync(new URL("redis-suite.txt", import.meta.url), "utf8")
       .trim()
       .split("\n");
-    await using port = await startPort({ devCommands: true });
+    await using port = await startPort({ devCommands: true, blockingPops: true });
     using clock = stopClock();
     await using clockServer = createServer((socket) => {
       createInterface({ input: socket }).on("line", (ms) => socket.write(`${clock.advance(Number(ms))}\n`));

@@ -30,11 +30,12 @@ async function open(at = port): Promise<Socket> {
   return socket;
 }
 
-test("it serves commands and metrics, and does not delete everything", async () => {
-  expect(await ask(port, "SET a 1", "GET a", "FLUSHALL")).toEqual([
+test("it serves commands and metrics, and neither deletes everything nor serves workers", async () => {
+  expect(await ask(port, "SET a 1", "GET a", "FLUSHALL", "BRPOP jobs 0.001")).toEqual([
     "+OK",
     "1",
     "-NOPERM FLUSHALL deletes the data of all applications: start the port with --dev-commands to allow it",
+    expect.stringMatching(/^-NOPERM .* --blocking-pops$/),
   ]);
   const metrics = await (await fetch(`http://127.0.0.1:${http}/metrics`)).text();
   expect(metrics).toContain('kv_redis_commands_total{command="set",outcome="ok"} 1\n');

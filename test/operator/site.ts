@@ -58,7 +58,14 @@ export class Site implements AsyncDisposable {
       this.address = cluster.addresses.join();
     }
     const kv = await connect(this.address, { timeoutMs: TIMEOUT_MS });
-    const redis = await RedisServer.start({ host: "127.0.0.1", port: 0, kv, security: NO_SECURITY, log: () => {} });
+    const redis = await RedisServer.start({
+      host: "127.0.0.1",
+      port: 0,
+      kv,
+      security: NO_SECURITY,
+      blockingPops: true,
+      log: () => {},
+    });
     this.#parts.push(kv, { close: () => redis.stop() });
     this.redisPort = Number(redis.address.split(":")[1]);
   }

@@ -6,6 +6,7 @@ import type { Args } from "../arguments.ts";
 import { block } from "./blocking.ts";
 import { DATA_COMMANDS } from "./table.ts";
 import { type DataCommand, FIRST, keysIn } from "./data-command.ts";
+import { checkBlockingPop } from "../job-queues.ts";
 import { catchErrors, BATCH } from "../replies.ts";
 import { RedisError, type Reply } from "../resp.ts";
 import type { Change, Command, RedisSession } from "../session.ts";
@@ -40,6 +41,7 @@ function forClients(name: string, command: DataCommand): Command {
   const runBlocking: Command["run"] | undefined =
     blocksOn &&
     ((args, session) => {
+      checkBlockingPop(session.port);
       const names = namesOf(args, session);
       const sources = blocksOn.keys === "first" ? names.slice(0, 1) : names;
       const attempt = (some: Args): Change => changeOf(some, session);

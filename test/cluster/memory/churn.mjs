@@ -41,7 +41,14 @@ function leak() {
 
 /** @returns {Promise<Load>} */
 async function redis() {
-  const server = await RedisServer.start({ host: "127.0.0.1", port: 0, kv, security: NO_SECURITY, log: () => {} });
+  const server = await RedisServer.start({
+    host: "127.0.0.1",
+    port: 0,
+    kv,
+    security: NO_SECURITY,
+    blockingPops: true,
+    log: () => {},
+  });
   const port = Number(server.address.split(":")[1]);
   await kv.putMany([1, 2, 3].map((number) => [`scanned~${number}`, "x"]));
   const send = (commands) => text(dial(port, "127.0.0.1").end(`${commands.replaceAll("; ", "\r\n")}\r\n`));

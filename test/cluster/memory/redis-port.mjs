@@ -10,5 +10,13 @@ import { tuneGarbageCollection } from "../../../dist/shared/process/garbage-coll
 tuneGarbageCollection();
 const [port, ...seeds] = process.argv.slice(2);
 const kv = await connect(seeds, { timeoutMs: DEADLINE_MS_MAX });
-await RedisServer.start({ host: "127.0.0.1", port: Number(port), kv, seeds, security: NO_SECURITY, log: console.warn });
+await RedisServer.start({
+  host: "127.0.0.1",
+  port: Number(port),
+  kv,
+  seeds,
+  security: NO_SECURITY,
+  blockingPops: true,
+  log: console.warn,
+});
 console.log("listening");

@@ -121,11 +121,12 @@ test("the HTTP port serves every request through handovers, and applies none twi
   expect(await call("GET", "/keys/count?timeoutMs=60000")).toMatchObject({ value: String(increments) });
 });
 
-test("`up --redis` serves Redis clients, with the same token, until the cluster ends", async () => {
+test("`up --redis` serves Redis clients, with the same token and options, until the cluster ends", async () => {
   const port = await freePort();
   const taken = await listenOn(port);
   fs.writeFileSync(path.join(folder, "token"), "token-0123456789abcdef");
-  const words = [...(await upOnOwnPorts("--detach", "--no-http", "--nodes", "1", "--token-file", "token")), "--redis"];
+  const options = ["--detach", "--no-http", "--nodes", "1", "--token-file", "token", "--blocking-pops"];
+  const words = [...(await upOnOwnPorts(...options)), "--redis"];
   const refused = await runtime([...words, String(port)]);
   expect(refused.err).toMatch(/^runtime: the Redis port did not start: .* in use; .*\.\/runtime up --redis \d+\n$/);
   expect(refused.status).toBe(1);
@@ -147,14 +148,14 @@ test("`up --redis` serves Redis clients, with the same token, until the cluster 
   });
   process.kill(await until("the Redis port", () => processWith("redis")), "SIGKILL");
   expect(await runtime([...words, String(port)])).toMatchObject({ err: "", status: 0 }); // during the port's restart
-  const asked = (at: number): Promise<unknown> => ask(at, "AUTH token-0123456789abcdef", "GET a");
-  expect(await until("the port again", () => asked(port).catch(() => undefined))).toEqual(["+OK", "1"]);
+  const asked = (at: number): Promise<unknown> => ask(at, "AUTH token-0123456789abcdef", "GET a", "BLPOP b 0.001");
+  expect(await until("the port again", () => asked(port).catch(() => undefined))).toEqual(["+OK", "1", null]);
   const other = await freePort();
   const { err } = await runtime([...words, String(other)]);
   const [, command = ""] = /, with Redis port \d+; .* type \S+runtime (redis .*)\n$/.exec(err) ?? [];
   const byHand = startProgram("runtime", command.split(" "), folder);
   await byHand.ready;
-  expect(await asked(other)).toEqual(["+OK", "1"]);
+  expect(await asked(other)).toEqual(["+OK", "1", null]);
   await killProcess(byHand, "SIGTERM");
   expect((await runtime(["down"])).out).toMatch(/^Stopped: /);
   await allEnded();

@@ -29,7 +29,7 @@ beforeEach(async () => {
   };
   const kv = new Proxy(store, { get: (_store, name): unknown => (name === "get" ? get : Reflect.get(store, name)) });
   const log = (text: string): void => void logged.push(text);
-  server = await RedisServer.start({ host: "127.0.0.1", port: 0, kv, security: NO_SECURITY, log });
+  server = await RedisServer.start({ host: "127.0.0.1", port: 0, kv, security: NO_SECURITY, blockingPops: true, log });
   port = Number(server.address.split(":")[1]);
 });
 

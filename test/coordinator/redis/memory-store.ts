@@ -1,6 +1,6 @@
 // Commands of a Redis client against a store in memory, without sockets and processes. Each call of
 // the store can fail.
-import { createContext } from "../../../coordinator/redis/context.ts";
+import { type ContextOptions, createContext } from "../../../coordinator/redis/context.ts";
 import { encode } from "../../../coordinator/redis/resp.ts";
 import { RedisSession } from "../../../coordinator/redis/session.ts";
 import type { Store } from "../../../coordinator/redis/store.ts";
@@ -38,8 +38,8 @@ function failing<Target extends object>(target: Target, fault: Fault): Target {
 }
 
 /** A client's connection without a socket. */
-export function clientOf(kv: Store): (line: string) => Promise<string> {
-  const session = new RedisSession(createContext({ kv }), { id: 1, peer: "test" });
+export function clientOf(kv: Store, options: Omit<ContextOptions, "kv"> = {}): (line: string) => Promise<string> {
+  const session = new RedisSession(createContext({ ...options, kv }), { id: 1, peer: "test" });
   return async (line) =>
     encode(await session.execute(line.split(" ")), 2)
       .replaceAll("\r\n", " ")

@@ -44,7 +44,7 @@ const WORDS = [...NUMBERS, ...OPTIONS.split(" "), ...TEXTS, "__proto__"];
 test.each(SEEDS)("no request makes a command throw anything else than its errors (seed %i)", async (seed) => {
   const random = seededRandom(seed);
   const pick = <Item>(items: readonly Item[]): Item => items[Math.floor(random() * items.length)] as Item;
-  const context = createContext({ kv: memoryStore(), devCommands: true });
+  const context = createContext({ kv: memoryStore(), devCommands: true, blockingPops: true });
   const names = [...context.commands.keys()];
   const session = new RedisSession(context, { id: 1, peer: "test" });
   session.isDisconnected = () => true; // so that blocking commands return

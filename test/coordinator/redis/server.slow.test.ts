@@ -28,7 +28,7 @@ afterAll(async () => {
 
 async function serve(security: Security = NO_SECURITY, log: (text: string) => void = () => {}): Promise<RedisServer> {
   const kv = await cluster.connect(PATIENT);
-  const options = { host: "127.0.0.1", port: 0, kv, security, devCommands: true, log };
+  const options = { host: "127.0.0.1", port: 0, kv, security, devCommands: true, blockingPops: true, log };
   const server = await RedisServer.start(options);
   servers.push(server);
   return server;

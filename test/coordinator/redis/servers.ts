@@ -42,7 +42,15 @@ export async function startRedis(): Promise<{ readonly port: number } & Disposab
 export async function startPort(): Promise<Omit<Servers, "realPort">> {
   const cluster = await startCluster();
   const kv = await cluster.connect(PATIENT);
-  const options = { host: "127.0.0.1", port: 0, kv, security: NO_SECURITY, devCommands: true, log: () => {} };
+  const options = {
+    host: "127.0.0.1",
+    port: 0,
+    kv,
+    security: NO_SECURITY,
+    devCommands: true,
+    blockingPops: true,
+    log: () => {},
+  };
   const server = await RedisServer.start(options);
   const stop = async (): Promise<void> => {
     await server.stop();

@@ -24,7 +24,15 @@ export async function servePort(cluster: TestCluster, options: Partial<RedisServ
   const security = { ...NO_SECURITY, tokens: new TokenSet({ admin: [ADMIN], read: [READER] }) };
   const logged: string[] = [];
   const log = (text: string): void => void logged.push(text);
-  const server = await RedisServer.start({ host: "127.0.0.1", port: 0, kv, security, log, ...options });
+  const server = await RedisServer.start({
+    host: "127.0.0.1",
+    port: 0,
+    kv,
+    security,
+    blockingPops: true,
+    log,
+    ...options,
+  });
   const number = Number(server.address.split(":")[1]);
   const peers: Peer[] = [];
   return {

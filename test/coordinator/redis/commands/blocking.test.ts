@@ -20,7 +20,7 @@ let servers: readonly RedisServer[] = [];
 beforeAll(async () => {
   cluster = await startCluster();
   const kv = await cluster.connect(PATIENT);
-  const options = { host: "127.0.0.1", port: 0, kv, security: NO_SECURITY, log: () => {} };
+  const options = { host: "127.0.0.1", port: 0, kv, security: NO_SECURITY, blockingPops: true, log: () => {} };
   servers = [await RedisServer.start(options), await RedisServer.start(options)];
 });
 afterAll(async () => {
@@ -49,7 +49,7 @@ test("the blocked clients of a port are served in FIFO order", async () => {
 
 /** Sends each line as a new client of one port, whose store is in memory. */
 function clientsOf(kv = memoryStore()): (line: string) => Promise<Reply> {
-  const context = createContext({ kv });
+  const context = createContext({ kv, blockingPops: true });
   return async (line) => await new RedisSession(context, { id: 1, peer: "test" }).execute(line.split(" "));
 }
 
@@ -134,7 +134,7 @@ test.each([
   ["BZPOPMAX queue 0", "ZADD queue 0.1 a inf b", "ZRANGE queue 0 -1 WITHSCORES"],
 ])("%s takes nothing if its client disconnects during a failover", async (pop, fill, list) => {
   let leader = 1;
-  const context = { ...createContext({ kv: memoryStore() }), leaderSession: () => leader };
+  const context = { ...createContext({ kv: memoryStore(), blockingPops: true }), leaderSession: () => leader };
   const session = new RedisSession(context, { id: 1, peer: "test" });
   await session.execute(fill.split(" "));
   const before = await session.execute(list.split(" "));
@@ -147,7 +147,7 @@ test.each([
 
 test("a pop that spans a failover times out without its item, or else gets it later", async () => {
   let leader = 1;
-  const context = { ...createContext({ kv: memoryStore() }), leaderSession: () => leader };
+  const context = { ...createContext({ kv: memoryStore(), blockingPops: true }), leaderSession: () => leader };
   const session = new RedisSession(context, { id: 1, peer: "test" });
   const popAcrossFailover = (seconds: string) => {
     const popping = session.execute(["BRPOP", "queue", seconds]);

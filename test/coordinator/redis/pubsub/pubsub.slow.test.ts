@@ -28,7 +28,8 @@ const peers: Peer[] = [];
 async function serve(on: TestCluster, security: Security = NO_SECURITY): Promise<Port> {
   const kv = await on.connect(PATIENT);
   const log: string[] = [];
-  const server = await RedisServer.start({ host: "127.0.0.1", port: 0, kv, security, log: (text) => log.push(text) });
+  const options = { host: "127.0.0.1", port: 0, kv, security, blockingPops: true };
+  const server = await RedisServer.start({ ...options, log: (text) => log.push(text) });
   servers.push(server);
   const open = async (): Promise<Peer> => {
     const peer = await Peer.open(Number(server.address.split(":")[1]));
