@@ -14,6 +14,9 @@ const NO_CACHING = {
 const NO_PAUSE = {
   error: "NOPERM CLIENT PAUSE is not offered: the cluster has other clients than those of this port",
 };
+const NO_UNBLOCK = {
+  error: "NOPERM CLIENT UNBLOCK is not offered: give the blocking pop a timeout, or close its connection",
+};
 
 export const client = withSubcommands("client", {
   id: { arity: 2, help: "- the number of this connection.", run: (_args, { id }) => id },
@@ -30,7 +33,7 @@ export const client = withSubcommands("client", {
   setinfo: { arity: 4, help: "<attribute> <value> - accepted, without effect.", run: () => OK },
   "no-evict": { arity: 3, help: "(ON|OFF) - accepted, without effect.", run: toggle },
   "no-touch": { arity: 3, help: "(ON|OFF) - accepted, without effect.", run: toggle },
-  unblock: { arity: -3, help: "<id> - answers 0, because it is not offered.", run: unblock },
+  unblock: { arity: -3, help: "- not offered.", run: () => NO_UNBLOCK },
   unpause: { arity: 2, help: "- accepted, without effect.", run: () => OK },
   pause: { arity: -3, help: "- not offered.", run: () => NO_PAUSE },
   tracking: { arity: -3, help: "OFF", run: tracking },
@@ -119,11 +122,6 @@ function reply([arg]: Args, session: RedisSession): Reply {
 function toggle([arg]: Args): Reply {
   parseChoice(arg, "on", "off");
   return OK;
-}
-
-function unblock([id]: Args): Reply {
-  parseInteger(id); // throws if it is not an integer
-  return 0;
 }
 
 /**

@@ -61,7 +61,10 @@ function sadd([key, ...args]: Args, data: WorkingSet): Reply {
 /** A negative count samples with replacement. */
 function randomOf<Item>(items: readonly Item[], count: number): Item[] {
   if (items.length === 0) return [];
-  if (-count > REPEATED_MAX) throw new RedisError("ERR value is out of range");
+  if (-count > REPEATED_MAX)
+    throw new RedisError(
+      `TOO_LARGE the count of SRANDMEMBER cannot be below -${REPEATED_MAX} here; ask for fewer members`,
+    );
   if (count < 0) return Array.from({ length: -count }, () => items[randomInt(items.length)] as Item);
   const rest = [...items];
   for (let at = 0; at < Math.min(count, rest.length); at++) {

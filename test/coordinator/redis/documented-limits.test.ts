@@ -126,6 +126,12 @@ test("a queue that changes alone holds 1,000 jobs of 1,000 bytes, and at most 1 
   expect(await ask("LLEN", "queue")).toBe(":1000");
 });
 
+test("SRANDMEMBER repeats up to 100,000 members", async () => {
+  await ask("SADD", "set", "a");
+  expect(itemsOf(await ask("SRANDMEMBER", "set", "-100000"))).toHaveLength(100_000);
+  expect(await ask("SRANDMEMBER", "set", "-100001")).toMatch(/^-TOO_LARGE .* -100000\b/);
+});
+
 test("a value has 1 MiB, and a key 1,024 bytes with the prefix of its database", async () => {
   expect(await ask("SET", text(1_024), text(MIB))).toBe("+OK");
   expect(await ask("SET", "k", text(MIB + 1))).toEqual(TOO_LARGE);

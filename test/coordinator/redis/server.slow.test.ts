@@ -331,6 +331,7 @@ describe("commands", () => {
           expect.stringMatching(/^id=\d+ addr=127\.0\.0\.1:\d+ name=me flags=N db=0 sub=0 psub=0 multi=-1 resp=2\n$/),
         ],
         ["CLIENT LIST TYPE pubsub", ""],
+        ["CLIENT UNBLOCK 1", expect.stringMatching(/^-NOPERM CLIENT UNBLOCK is not offered/)],
         ["CLIENT PAUSE 1000", expect.stringMatching(/^-NOPERM CLIENT PAUSE is not offered/)],
         ["CLIENT TRACKINGINFO", ["flags", ["off"], "redirect", -1, "prefixes", []]],
         ["SCRIPT HELP", expect.arrayContaining(["+HELP - prints this help."])],
