@@ -99,7 +99,7 @@ describe.skipIf(!HAS_PACKAGES)("Bull 4 with --blocking-pops (test/clients/instal
     expect(await producer.getJobCounts()).toMatchObject({ completed: 3, failed: 1, waiting: 0, active: 0, delayed: 0 });
   });
 
-  longTest("has the limits that docs/redis.md states", async () => {
+  longTest("has the limits that docs/redis.md and its reference state", async () => {
     const outcome = (step: Promise<unknown>): Promise<string> =>
       step.then(
         () => "ok",

@@ -122,8 +122,7 @@ test.skipIf(!has("openssl"))("the commands switch over, with the certificates of
 });
 
 test.skipIf(!HAS_REDIS)("the commands import a Redis, and name a key that does not fit", async () => {
-  // The last command runs in ../cluster/import-redis/random.test.ts.
-  const [dryRun = "", server, load] = terminal.commandsOf("docs/move-from-redis.md", 4);
+  const [dryRun = "", server, load] = terminal.commandsOf("docs/redis.md#move-from-redis", 3);
   const old = (command: string): Promise<string> =>
     terminal.shell(terminal.withOwnPorts(`redis-cli -p 6390 ${command}`));
   fs.mkdirSync(path.join(folder, "folder-with-the-copy"));

@@ -7,7 +7,7 @@ import { UsageError } from "../failure.ts";
 export const MAGIC_BYTES_MAX = 128;
 
 export const SERVE_REDIS_FILE =
-  "start a redis-server on a copy, as docs/move-from-redis.md shows, and import its URL: ./runtime import redis://127.0.0.1:6390";
+  "start a redis-server on a copy, as docs/redis.md shows, and import its URL: ./runtime import redis://127.0.0.1:6390";
 
 const GZIP = "\x1f\x8b";
 const SQLITE = "SQLite format 3\0";

@@ -149,7 +149,7 @@ describe.skipIf(!HAS_REDIS)(`random keyspaces of seed ${SEED}`, () => {
     expect((await first.run(redis.url, "--skip-unsupported")).status).toBe(0);
     expect((await second.run(first.url)).status).toBe(0);
 
-    const page = fs.readFileSync(new URL("../../../docs/move-from-redis.md", import.meta.url), "utf8");
+    const page = fs.readFileSync(new URL("../../../docs/reference/redis.md", import.meta.url), "utf8");
     const script = codeBlocks({ path: "", text: page }).find(({ language }) => language === "js")?.text ?? "";
     const env = { NODE_PATH: PACKAGES, FROM: second.url, TO: back.url };
     await promisify(execFile)(process.execPath, ["-e", script], { env });

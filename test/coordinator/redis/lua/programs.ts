@@ -1,7 +1,7 @@
 // Generates random Lua scripts for differential.test.ts.
 //
 // A program is a few scripts that run in order on the same keys. The generator avoids what
-// docs/redis-differences.md lists. A script that may fail does not write, because Redis would keep
+// docs/reference/redis.md lists. A script that may fail does not write, because Redis would keep
 // its writes.
 import fc, { type Arbitrary } from "fast-check";
 

@@ -1,4 +1,4 @@
-// The known differences from Redis. docs/redis.md and docs/redis-differences.md list them.
+// The known differences from Redis. docs/redis.md and docs/reference/redis.md list them.
 import { isUtf8 } from "node:buffer";
 import { isDeepStrictEqual } from "node:util";
 import { doubleText } from "../../../../coordinator/redis/resp.ts";
