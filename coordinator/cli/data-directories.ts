@@ -39,7 +39,7 @@ export async function verify(given: string, progress: DirectoryProgress): Promis
     try {
       const { id = "", hasReplicas, damage } = await withNode(directory, progress, verifyLocked);
       const problem = hasReplicas
-        ? "If other nodes have intact, current copies, start this one: it heals. Otherwise see docs/disks.md"
+        ? "If other nodes have intact, current copies, start this one: it heals. Otherwise see docs/failures.md"
         : `This is the only copy. ${remedyOf(damage, `./runtime compact ${shellWord(given)} --salvage`)}`;
       const found =
         damage.length === 0

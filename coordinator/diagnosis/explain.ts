@@ -93,7 +93,7 @@ function instructionOf(step: Step, setup: Setup): Instruction {
 
 function correctionOf({ found }: Seat): string {
   if (found.is === "silent") return adviceFor(found.why);
-  if (found.is === "unopened") return 'keep its files, and see "A damaged log" in docs/disks.md';
+  if (found.is === "unopened") return 'keep its files, and see "A damaged log" in docs/failures.md';
   if (found.is === "uncopied") return "free space on its disk if its log asks for that";
   return found.is === "incompatible" ? "upgrade it" : "check where that name leads, and its --advertise";
 }

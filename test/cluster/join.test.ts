@@ -321,7 +321,7 @@ test("a standby joins at the address of a leader that is no voter", async () => 
   }
 });
 
-test("the coordinators move as docs/failures.md says, and a node restarts with its old --join", async () => {
+test("the coordinators move as docs/operations.md says, and a node restarts with its old --join", async () => {
   onTestFinished(() => closeEverything());
   const cluster = await ClusterProcess.start({ coordinators: 2 });
   const oldFlags = cluster.addresses.flatMap((address) => ["--join", address]);

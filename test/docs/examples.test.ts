@@ -32,7 +32,7 @@ const CHAPTERS = {
   adapters: inDocs("schemas", "collections", "queries", "migrations", "watches", "recipes", "adapters"),
   http: inDocs("http"),
   applications: inDocs("applications"),
-  operations: inDocs("operations", "import-export", "failures", "disks", "upgrades"),
+  operations: inDocs("operations", "import-export", "failures", "upgrades"),
 };
 /** `console` and `text` show what cannot run here, such as Docker; `json` shows answers. */
 const LANGUAGES = ["sh", "ts", "console", "text", "json"];

@@ -22,13 +22,9 @@ async function startServer(terminal: Terminal, command = "false"): Promise<Runni
 }
 
 function failureCommands(terminal: Terminal): Readonly<Record<string, string | undefined>> {
-  const [patient, replace, recover, giveUpB, giveUpC, acceptOldData] = terminal.commandsOf("docs/failures.md", 6);
-  return { patient, replace, recover, giveUpB, giveUpC, acceptOldData };
-}
-
-function diskCommands(terminal: Terminal): Readonly<Record<string, string | undefined>> {
-  const [verify, verifyFolder, salvage, salvageLog, compact] = terminal.commandsOf("docs/disks.md", 5);
-  return { verify, verifyFolder, salvage, salvageLog, compact };
+  const [replace, recover, giveUpB, giveUpC, acceptOldData, verify, verifyFolder, salvage, compact, patient] =
+    terminal.commandsOf("docs/failures.md", 10);
+  return { replace, recover, giveUpB, giveUpC, acceptOldData, verify, verifyFolder, salvage, compact, patient };
 }
 
 // Each test continues with the cluster that the one before has left.
@@ -105,8 +101,7 @@ describe("one cluster", () => {
   });
 
   test("failures.md: an empty node replaces a dead one", async () => {
-    const { replace } = failureCommands(terminal);
-    const { verify } = diskCommands(terminal);
+    const { replace, verify } = failureCommands(terminal);
     await stop("B", "SIGKILL");
     await start("B", `${replace} --zone eu-1b`);
     await expect.poll(() => terminal.shell("holdfast get apple all")).toContain("123");
@@ -158,9 +153,9 @@ test("failures.md: a coordinator starts with a longer election timeout", async (
   expect(server.printed()).toContain("role=new");
 });
 
-test("disks.md: a closed store is verified, salvaged and compacted", async () => {
+test("failures.md: a closed store is verified, salvaged and compacted", async () => {
   await using terminal = await Terminal.open();
-  const { verifyFolder, salvage, salvageLog, compact } = diskCommands(terminal);
+  const { verifyFolder, salvage, compact } = failureCommands(terminal);
   const directory = path.join(terminal.folder, "data");
   {
     await using kv = await open(directory, PATIENT);
@@ -169,7 +164,7 @@ test("disks.md: a closed store is verified, salvaged and compacted", async () =>
   expect(await terminal.shell(verifyFolder)).toContain("intact");
   const log = path.join(directory, "up/A/log-0000000001");
   fs.writeFileSync(log, "not the first batch", { flag: "r+" });
-  expect(await terminal.shell(salvageLog)).toContain("records of the log");
+  expect(await terminal.shell(salvage)).toContain("records of the log");
   await terminal.shell(`${salvage}\n${compact}`);
   await using kv = await open(directory, PATIENT);
   expect((await kv.get("apple"))?.text()).toBe("123");

@@ -53,7 +53,7 @@ const RETRIES = { pauseMs: RETRY_MS, attemptsMax: RETRIES_MAX + 1 };
 const TAKEOVER_ATTEMPTS_MAX = 20;
 const ADD_TIMEOUT_MS = 10_000;
 const DECISION_MS_MAX = 10_000;
-const HEALS_IF_COVERED = 'It heals if the other nodes are intact. Otherwise see "A damaged log" in docs/disks.md.';
+const HEALS_IF_COVERED = 'It heals if the other nodes are intact. Otherwise see "A damaged log" in docs/failures.md.';
 
 export interface ReadyCluster {
   readonly coordinator: StartedCoordinator;

@@ -26,7 +26,7 @@ const BACKOFF_MS = { min: 1_000, max: 600_000 };
 const SEEDS_MAX = 8;
 
 const HEALS = "It heals from the other replicas";
-const SEE_MANUAL = 'See "A damaged table" in docs/disks.md';
+const SEE_MANUAL = 'See "A damaged table" in docs/failures.md';
 
 type VerifyProgress = Omit<VerifyAnswer, "id" | "status" | "done">;
 
@@ -169,7 +169,7 @@ export class Healing {
     const isNeeded = (id: NodeId): boolean => slots.some(({ members }) => members.includes(id));
     const silent = peers.all().find((other) => other !== peer && !other.up && isNeeded(other.id));
     if (silent?.isUnopened)
-      return `It keeps its files, because node ${silent.id} is damaged, too. See "A damaged log" in docs/disks.md`;
+      return `It keeps its files, because node ${silent.id} is damaged, too. See "A damaged log" in docs/failures.md`;
     if (silent) return `It heals once node ${silent.id} is back or replaced`;
     // The node also gives up its vote.
     const votes = state.voters.filter(({ id }) => id !== peer.id && this.#voterAnswers(id));

@@ -10,7 +10,7 @@ import { countOf, escaped, sizeText, type Style } from "../text.ts";
 
 const OLD_COPY_LINES = [
   "This node now counts as an old copy: start it, and the others refill it.",
-  'If they are damaged, too, see "A damaged log" in docs/disks.md.',
+  'If they are damaged, too, see "A damaged log" in docs/failures.md.',
   'With only two copies, first read "Stale copies" there.',
 ];
 

@@ -1,4 +1,4 @@
-// The pages of docs/reference/ are snapshots of the build, so this fails if they are stale.
+// The generated pages of docs/reference/ are snapshots of the build. This fails if they are stale.
 import path from "node:path";
 import { beforeAll, expect, test } from "vitest";
 import { buildProgram } from "../../support/processes/node-process.ts";

@@ -88,7 +88,7 @@ function work(site: Site, ledger: Ledger, { lagging, hasElections }: Disaster, v
   world.runFor(ROUND_MS);
 }
 
-/** False in the cases of "What the safety net misses" in docs/failures.md. */
+/** False in the cases of "What the safety net misses" in docs/internals/recovery.md. */
 function areOldCopiesNoticed({ world }: Site, { nodes, coordinators, lagging }: Disaster): boolean {
   const voters = world.leader?.core?.state?.voters;
   if (!voters) return false;
