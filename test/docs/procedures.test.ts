@@ -183,14 +183,14 @@ describe.skipIf(!hasEtcd)("operations.md, with etcd", () => {
 
   test("a coordinator keeps the cluster state in etcd", async () => {
     await using terminal = await Terminal.open();
-    const [plain] = terminal.commandsOf("docs/operations.md#the-cluster-state-in-etcd", 2);
+    const [plain] = terminal.commandsOf("docs/operations.md#the-cluster-state-in-etcd", 1);
     await expectCluster(terminal, await EtcdProcess.start(1), plain);
   });
 
   test("also with TLS and a user", async () => {
     await using terminal = await Terminal.open();
     using authority = new Authority();
-    const [, secure = ""] = terminal.commandsOf("docs/operations.md#the-cluster-state-in-etcd", 2);
+    const [secure = ""] = terminal.commandsOf("docs/reference/operations.md#etcd", 1);
     const etcd = await EtcdProcess.start(1, authority.issue());
     await etcd.addUser({ name: "holdfast", password: "secret" }, "orders");
     const { ca, cert, key } = authority.issue(undefined, "/O=holdfast"); // without a common name

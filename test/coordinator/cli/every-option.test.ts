@@ -23,7 +23,7 @@ import { parsed } from "./exit-status.ts";
 
 const UNUSABLE = "no such/thing";
 
-/** The exceptions, each with its words in docs/operations.md. */
+/** The exceptions, each with its words in docs/reference/operations.md. */
 const MEANINGS: readonly (readonly [cases: RegExp, manual: string])[] = [
   [/^(scan|count) --(from|to) empty$/, "The bounds of `scan` and `count` can be empty"],
   [/^node_server --zone empty$/, "An empty `--zone` is no zone"],
@@ -41,7 +41,7 @@ function hasMeaning(name: string): boolean {
 }
 
 test("the manual has each exception", () => {
-  const manual = fs.readFileSync(new URL("../../../docs/operations.md", import.meta.url), "utf8");
+  const manual = fs.readFileSync(new URL("../../../docs/reference/operations.md", import.meta.url), "utf8");
   expect(MEANINGS.map(([, words]) => words).filter((words) => !manual.includes(words))).toEqual([]);
 });
 

@@ -4,7 +4,7 @@ export const ENVIRONMENT_SECTION = `## Environment variables
 
 | variable | read by | effect |
 |---|---|---|
-| \`HOLDFAST_CONNECT\` | commands, \`connect\` | The cluster's addresses, as for \`--connect\`. An address that you pass wins. If the working directory or one above it has another cluster, a command that only reads [takes that](../operations.md). \`connect\` and the other commands refuse |
+| \`HOLDFAST_CONNECT\` | commands, \`connect\` | The cluster's addresses, as for \`--connect\`. An address that you pass wins. If the working directory or one above it has another cluster, a command that only reads [takes that](operations.md#which-cluster-a-command-uses). \`connect\` and the other commands refuse |
 | \`HOLDFAST_TOKEN\` | servers, commands, \`connect\` | The [token](../../SECURITY.md), unless an option gives one. It wins over the token in \`HOLDFAST_SECRETS\`. \`connect\` only takes an [application's token](../applications.md) from it |
 | \`HOLDFAST_SECRETS\` | servers, commands, the image's health check | [A directory](../../SECURITY.md#a-directory-of-secrets) with tokens and TLS files. The client library does not read it |
 | \`HOLDFAST_SKIP_BUILD\` | \`./runtime\`, \`./node_server\` and the build, in a clone | With \`1\`, they install and build nothing, and use \`dist/\` as it is. The image and the systemd units set it. An installed package never builds |
