@@ -1,5 +1,9 @@
 // An operator follows deploy/README.md, while clients write. Each task begins as soon as Kubernetes
 // says that all pods are ready, so a pod that is ready too early costs a quorum.
+//
+// The API server, controller manager and scheduler are real. A script stands in for the kubelet,
+// the volumes, DNS and `kubectl exec`. So the probes' initial delay is not tested, and neither is
+// replacing the coordinators' StatefulSet.
 import fs from "node:fs";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
