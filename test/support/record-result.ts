@@ -1,7 +1,6 @@
 // Writes the result of a test run into the table of docs/guarantees.md, for `--record`.
 import { execFileSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
-import { ownVersion } from "../../shared/process/command-line.ts";
 
 /** From the root of the project, where npm runs its scripts. */
 const PAGE = "docs/guarantees.md";
@@ -18,12 +17,12 @@ export function recordResult(run: CleanRun): void {
   const commit = execFileSync("git", ["rev-parse", "--short", "HEAD"], { encoding: "utf8" }).trim();
   const date = new Date().toISOString().slice(0, 10);
   const text = readFileSync(PAGE, "utf8");
-  writeFileSync(PAGE, withRow(text, run, `${ownVersion()}, ${commit}`, date));
+  writeFileSync(PAGE, withRow(text, run, commit, date));
 }
 
 /** The page with another row for this test. */
-export function withRow(page: string, { test, judged }: CleanRun, version: string, date: string): string {
-  const row = `| ${test} | ${version} | ${date} | ${judged} | none |`;
+export function withRow(page: string, { test, judged }: CleanRun, commit: string, date: string): string {
+  const row = `| ${test} | ${commit} | ${date} | ${judged} | none |`;
   const lines = page.split("\n");
   const at = lines.findIndex((line) => line.startsWith(`| ${test} |`));
   if (at < 0) throw new Error(`${PAGE} has no row "${test}"`);
