@@ -18,6 +18,8 @@
 // A whole run continues with the measurements in `WHOLE_RUN`. These and some more can be made
 // alone, each in fresh clusters:
 //
+//   --only wide      the library, REST, the Redis port and the commands beside etcd and Redis, with
+//                    small and large inputs, the worst ratio first
 //   --only redis-benchmark  the load tool of Redis, against Redis and against `./runtime redis`;
 //                    also with --against
 //   --only pubsub    PUBLISH and SUBSCRIBE beside Redis, and what messages cost other clients' puts
@@ -94,6 +96,8 @@ import { Systems } from "./systems/systems.ts";
 import { addedNode, expiredKeys } from "./upkeep.ts";
 import { liveQueries } from "./live-queries.ts";
 import { watches } from "./watches.ts";
+import { lackOfPeers } from "./wide/interfaces.ts";
+import { wide } from "./wide/wide.ts";
 
 /** Measurements of `ALONE` that take `--against`. */
 const COMPARES_BUILDS = ["greedy", "idle", "open", "redis-benchmark"];
@@ -136,14 +140,16 @@ function save(report: Report, { json }: Flags): void {
 function checkedFlags(argv: string[]): Flags | string {
   const flags = parseFlags(argv);
   if (typeof flags === "string") return flags;
-  if (flags.against === undefined)
-    return flags.only === "scale" ? (lackOfRoom(os.tmpdir(), sizeOf(flags)) ?? flags) : flags;
+  if (flags.against === undefined) {
+    if (flags.only === "scale") return lackOfRoom(os.tmpdir(), sizeOf(flags)) ?? flags;
+    return flags.only === "wide" ? (lackOfPeers() ?? flags) : flags;
+  }
   if (!COMPARES_BUILDS.includes(flags.only) && trialsFor(flags).length === 0)
     return `--against: no workload has "${flags.only}" in its name`;
   return notBuilt(flags.against) ?? flags;
 }
 
-/** The number of keys for `--only scale`. */
+/** The number of keys for `--only scale` and `--only wide`. */
 function sizeOf({ growth }: Flags): number {
   return growth.keys[0] as number;
 }
@@ -167,6 +173,7 @@ type Measurement = (flags: Flags, systems: Systems) => Promise<Partial<Report>>;
 const ALONE: Readonly<Record<string, Measurement>> = {
   growth: async (flags, systems) => ({ growth: await growth(systems, flags.growth, planOf(flags)) }),
   scale: async (flags, systems) => ({ singles: await scale(await systems.holdfast(), sizeOf(flags), note) }),
+  wide: async (flags, systems) => await wide(systems, sizeOf(flags), planOf(flags)),
   greedy: async (flags, systems) => ({ greedy: await greedy(systems, flags, note) }),
   failover: async ({ kills }) => ({ singles: await failover(kills, note) }),
   jobs: async (flags, systems) => await jobs(systems, flags, planOf(flags)),
@@ -196,8 +203,8 @@ const ALONE: Readonly<Record<string, Measurement>> = {
 };
 
 /**
- * What follows the puts and gets, so that one run has every rate of docs/performance.md. The report
- * is saved after each, because they take long.
+ * What follows the puts and gets in a whole run. The report is saved after each, because they take
+ * long.
  */
 const WHOLE_RUN = [
   "leader",

@@ -20,6 +20,8 @@ export interface Plan {
   readonly warmUpMs?: number;
   /** A warm-up continues until V8's compiler is quiet, or for this long. Default: 0. */
   readonly compilingMsMax?: number;
+  /** A turn counts even if other programs used the machine. Default: it is repeated. */
+  readonly keepsDisturbed?: boolean;
   /** Prints the progress. */
   readonly note: (line: string) => void;
 }
@@ -92,9 +94,13 @@ export function withShortWarmUp(plan: Plan): Plan {
 export async function inRounds<Contestant extends { readonly name: string }>(
   contestants: readonly Contestant[],
   turn: (contestant: Contestant, ms: number) => Promise<Turn>,
-  { rounds, measureMs, warmUpMs = Math.min(WARM_UP_MS, WARM_UP_TURNS_MAX * measureMs), compilingMsMax = 0, note }: Plan,
+  plan: Plan,
   runs: Runs = {},
 ): Promise<Runs> {
+  const { rounds, measureMs, compilingMsMax = 0, note } = plan;
+  const { warmUpMs = Math.min(WARM_UP_MS, WARM_UP_TURNS_MAX * measureMs) } = plan;
+  const measured = (contestant: Contestant): Promise<Turn> =>
+    plan.keepsDisturbed ? turn(contestant, measureMs) : undisturbed(() => turn(contestant, measureMs));
   for (const contestant of contestants) {
     const warm = await turn(contestant, warmUpMs);
     const warmMs =
@@ -103,7 +109,7 @@ export async function inRounds<Contestant extends { readonly name: string }>(
   }
   for (let round = 1; round <= rounds; round++)
     for (const contestant of orderOfRound(contestants, round))
-      for (const [row, figures] of await undisturbed(() => turn(contestant, measureMs))) {
+      for (const [row, figures] of await measured(contestant)) {
         const count = ((runs[row] ??= {})[contestant.name] ??= []).push(figures);
         const result = `${short(rateOf(figures))}/s, p99 ${figures.p99Ms.toFixed(1)} ms`;
         note(`${row} · round ${count} · ${contestant.name}: ${result}`);

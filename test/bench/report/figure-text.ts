@@ -7,6 +7,11 @@ export function short(value: number): string {
   return value >= 100 ? value.toFixed(0) : value.toFixed(2);
 }
 
+/** With so many significant digits, and commas between the thousands. */
+export function rounded(value: number, digits: number): string {
+  return value.toLocaleString("en-US", { maximumSignificantDigits: digits });
+}
+
 export function cpuText({ cpuMicros }: StoreFigures): string {
   return Object.entries(cpuMicros)
     .map(([role, micros]) => `${role} ${micros.toFixed(1)}`)

@@ -1,7 +1,9 @@
 // The tables of docs/performance.md, in Markdown. This file says which figure of a report belongs
 // in which cell.
 import { GUEST_ROWS, PREFIXES, ROWS } from "../collections/rows.ts";
+import { rounded } from "./figure-text.ts";
 import { OURS, type Report, type Row, type StoreFigures } from "./figures.ts";
+import { WIDE_HEAD, wideLinesOf } from "./wide-table.ts";
 
 type Cell = (figures: StoreFigures, row: Row) => string;
 
@@ -14,8 +16,6 @@ interface Table {
   readonly lines: readonly (string | readonly [label: string, workload: string, cell?: Cell])[];
 }
 
-const rounded = (value: number, digits: number): string =>
-  value.toLocaleString("en-US", { maximumSignificantDigits: digits });
 const rate: Cell = ({ opsPerSecond }) => rounded(opsPerSecond, 3);
 const median: Cell = ({ p50Ms }) => `${rounded(p50Ms, 2)} ms`;
 const p99: Cell = ({ p99Ms }) => `${rounded(p99Ms, 2)} ms`;
@@ -166,7 +166,11 @@ const TABLES: readonly Table[] = [
 
 /** Only the tables for which the report has a figure in every line and every column. */
 export function pageTablesOf(report: Report): string[] {
-  return TABLES.flatMap((table) => markdownOf(table, report) ?? []);
+  const tables = [
+    ...TABLES.map((table) => markdownOf(table, report)),
+    filledTable(WIDE_HEAD, wideLinesOf(report.rows)),
+  ];
+  return tables.filter((table) => table !== undefined);
 }
 
 function markdownOf({ title, prefix = "", columns, lines }: Table, { rows }: Report): string | undefined {
