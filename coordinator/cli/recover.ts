@@ -150,7 +150,7 @@ function risks({ state, ballot, missing, missingMembers, slots, voters }: Recove
     "  - changes of the cluster that only the missing voters know",
     ...(slots.unreadable > 0 ? [`  - all data in ${countOf(slots.unreadable, "slot")}: no replica answers`] : []),
     ...(slots.mayMissWrites > 0
-      ? [`  - some writes in ${countOf(slots.mayMissWrites, "slot")}: most replicas do not answer`]
+      ? [`  - some writes in ${countOf(slots.mayMissWrites, "slot")}: too few replicas answer`]
       : []),
     ...(slots.underReplicated > 0
       ? [`  - writes at level one in ${countOf(slots.underReplicated, "slot")}: a replica does not answer`]
@@ -159,7 +159,7 @@ function risks({ state, ballot, missing, missingMembers, slots, voters }: Recove
     ...(missingMembers.length > 0
       ? [
           `Storage nodes that do not answer: ${missingMembers.map(({ id }) => id).join(", ")}.`,
-          "If they return, their data is used again.",
+          "If they return, they keep a copy of their files, but lost writes may stay lost.",
         ]
       : []),
     "Only continue if the missing voters are gone for good. If they still run behind",

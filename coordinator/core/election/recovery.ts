@@ -146,7 +146,8 @@ function countLosses({ slots }: ClusterState, present: ReadonlySet<string>): Slo
   for (const { members } of slots) {
     const missing = members.filter((id) => !present.has(id)).length;
     if (missing === members.length) counts.unreadable++;
-    else if (missing >= majority(members.length)) counts.mayMissWrites++;
+    // Of two replicas, one may have continued alone, in a state that only the lost voters knew.
+    else if (missing >= (members.length === 2 ? 1 : majority(members.length))) counts.mayMissWrites++;
     else if (missing > 0) counts.underReplicated++;
   }
   return counts;

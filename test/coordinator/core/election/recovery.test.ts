@@ -111,6 +111,12 @@ test("it counts slots that are unreadable, that may miss writes, and that only m
   expect(ids(plan?.missingMembers ?? [])).toEqual(["C", "D", "E"]);
 });
 
+test("one of two replicas may miss writes, because the other may have continued alone", () => {
+  const state = stateOf(["A", "B", "coordinator:x"], () => ["A", "B"]);
+  const plan = planRecovery(CLUSTER, [witness("B", { state })]);
+  expect(plan?.slots).toEqual({ unreadable: 0, mayMissWrites: 4096, underReplicated: 0 });
+});
+
 test("nodes with an emptied disk or of another cluster do not count, and without any answer there is no plan", () => {
   const wiped = witness("B", { votes: false, incarnation: "another disk" });
   expect(ids(planRecovery(CLUSTER, [witness("A"), wiped])?.missingMembers ?? [])).toEqual(["B", "C", "D", "E"]);
