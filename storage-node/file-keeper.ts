@@ -4,10 +4,14 @@
 // While the disk has no room, the node keeps running, so that it still votes. The leader repeats the
 // order, and leaves the data alone. Only `--accept-old-data` lets such a node continue without a copy.
 
+import { monotonicMs } from "../shared/process/clock.ts";
 import type { Logger } from "pino";
 import { copyDataAside, keptLosses, missingRoom } from "./engine/directory/kept-copy.ts";
 
 const MIB = 1024 ** 2;
+/** A node on a full disk writes a checkpoint once it has space, so the copy then needs more. */
+const MARGIN_MIB = 16;
+const REMINDER_MS = 60_000;
 
 interface FileKeeperOptions {
   readonly directory: string;
@@ -20,7 +24,7 @@ interface FileKeeperOptions {
 export class FileKeeper {
   readonly #options: FileKeeperOptions;
   readonly #kept: Set<string>;
-  #hasWarned = false;
+  #warnedAt = -Infinity;
 
   /** Call it before the directory is opened. */
   static async open(options: FileKeeperOptions): Promise<FileKeeper> {
@@ -58,12 +62,12 @@ export class FileKeeper {
   #lacksRoom(loss: string, bytes: number): void {
     const { acceptsOldData, log } = this.#options;
     if (acceptsOldData) this.#kept.add(loss);
-    if (this.#hasWarned) return;
-    this.#hasWarned = true;
+    if (monotonicMs() - this.#warnedAt < REMINDER_MS) return;
+    this.#warnedAt = monotonicMs();
     const what = "this node may have writes that the cluster has given up, and has no room for a copy of its files";
     if (acceptsOldData) return log.warn(`${what}. It continues without one, because of --accept-old-data`);
     log.error(
-      `${what}. It serves once you free ${Math.ceil(bytes / MIB)} MiB. Or stop it, copy its directory to another disk, and start it once with --accept-old-data`,
+      `${what}. It serves once you free ${Math.ceil(bytes / MIB) + MARGIN_MIB} MiB. Or stop it, copy its directory to another disk, and start it once with --accept-old-data`,
     );
   }
 }

@@ -2,8 +2,8 @@
 import fs from "node:fs";
 import { join } from "node:path";
 import { pino } from "pino";
-import { afterEach, beforeEach, expect, test } from "vitest";
-import { copyDataAside } from "../../storage-node/engine/directory/kept-copy.ts";
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { copyDataAside, missingRoom } from "../../storage-node/engine/directory/kept-copy.ts";
 import { realFiles } from "../../storage-node/engine/wal/files.ts";
 import { FileKeeper } from "../../storage-node/file-keeper.ts";
 import { removeDirectory, temporaryDirectory } from "../support/engine/harness.ts";
@@ -23,7 +23,10 @@ beforeEach(async () => {
   fs.mkdirSync(at("table"));
   for (const name of ["format.json", "table/data.mdb"]) fs.writeFileSync(at(name), name);
 });
-afterEach(() => removeDirectory(directory));
+afterEach(() => {
+  vi.restoreAllMocks();
+  return removeDirectory(directory);
+});
 
 function start(acceptsOldData = false): Promise<FileKeeper> {
   const log = pino({}, { write: (line) => void (logged += line) });
@@ -49,6 +52,17 @@ test("a node without room waits, copies its files once it has room, and remember
   expect(fs.readFileSync(at("before-restored-1/table/data.mdb"), "utf8")).toBe("table");
   const restarted = await start();
   expect([restarted.hasKept(LOSS), restarted.hasKept("8.0 leader")]).toEqual([true, false]);
+});
+
+test("the space that it asks for suffices although its files grow meanwhile", async () => {
+  await outgrowDisk();
+  vi.spyOn(realFiles, "freeBytes").mockResolvedValue(0);
+  const keeper = await start();
+  keeper.keep(LOSS);
+  await until("the refusal", () => logged.includes("It serves once you free"));
+  vi.spyOn(realFiles, "freeBytes").mockResolvedValue(Number(/free (\d+) MiB/.exec(logged)?.[1]) * 1024 ** 2);
+  fs.truncateSync(at("table/data.mdb"), fs.statSync(at("table/data.mdb")).size + 2 * 1024 ** 2);
+  expect(await missingRoom(directory)).toBeLessThan(0);
 });
 
 test("with --accept-old-data, a node without room continues without a copy", async () => {
