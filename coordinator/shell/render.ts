@@ -64,6 +64,7 @@ function headLines(answer: StatusAnswer, style: Style): readonly string[] {
     ...diskLines(answer.nodes),
     ...scrubLines(answer.nodes, style),
     ...answer.nodes.flatMap(repairedLines),
+    ...keptLines(answer, style),
     ...(answer.purgeProblem === undefined ? [] : warningLines("Purge", answer.purgeProblem, style)),
     ...purgeDelayLines(answer, style),
     ...(answer.sortsKeys === undefined ? [] : [`Keys      ${answer.sortsKeys ? SORTED : NOT_SORTED}`]),
@@ -98,6 +99,13 @@ export function versionLines(answer: StatusAnswer, style: Style): readonly strin
     .toSorted(([a], [b]) => a.localeCompare(b, "en", { numeric: true }))
     .map(([version, names]) => escaped(`${version}: ${names.join(", ")}`));
   return warningLines("Versions", lines.join("\n"), style);
+}
+
+function keptLines({ nodes }: StatusAnswer, style: Style): readonly string[] {
+  const folders = nodes.flatMap(({ id, keptFolders = [] }) => keptFolders.map((folder) => `${id}: ${folder}`));
+  if (folders.length === 0) return [];
+  const advice = 'Delete them if no key is missing. Otherwise see "Read kept files" in docs/failures.md';
+  return warningLines("Old files", [...folders.map((line) => escaped(line)), advice].join("\n"), style);
 }
 
 function purgeDelayLines({ purgeDelay }: StatusAnswer, style: Style): readonly string[] {

@@ -4,10 +4,10 @@
 
 import { constants, existsSync, readdirSync } from "node:fs";
 import { copyFile, mkdir, open, readdir, stat } from "node:fs/promises";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { ASIDE, POSITION_FILE } from "../../../shared/process/data-directory.ts";
 import { removeDirectory, renameFile, syncDirectory } from "../../../shared/process/file-system.ts";
-import { giveToOwner, writeForOwner } from "../../../shared/process/ownership.ts";
+import { attempt, giveToOwner, writeForOwner } from "../../../shared/process/ownership.ts";
 import { readFileSync } from "../../../shared/process/stat-calls.ts";
 import { ENGINE_LIMITS } from "../engine.ts";
 import { TABLE_FILE } from "../table/files.ts";
@@ -47,9 +47,14 @@ export function copyDataAside(directory: string, loss: string): Promise<string> 
 export async function keptLosses(directory: string): Promise<string[]> {
   const copying = join(directory, COPYING);
   if (existsSync(copying)) await whileLocked(directory, () => removeDirectory(copying));
-  const folders = existsSync(directory) ? readdirSync(directory).filter((name) => name.startsWith(RESTORED)) : [];
-  const notes = folders.map((folder) => join(directory, folder, NOTE_FILE));
+  const notes = keptFolders(directory).map((folder) => join(folder, NOTE_FILE));
   return notes.filter((note) => existsSync(note)).map((note) => readFileSync(note, "utf8"));
+}
+
+/** The absolute paths of all old files that stay until the operator deletes them. */
+export function keptFolders(directory: string): string[] {
+  const names = attempt(() => readdirSync(directory)) ?? [];
+  return names.filter((name) => name.startsWith(RESTORED)).map((name) => resolve(directory, name));
 }
 
 /** The free space that a second copy of the files needs, so that puts still work afterwards. */

@@ -1,5 +1,4 @@
 // Disasters in a cluster that a person has started, and an operator who pastes what `status` prints.
-import fs from "node:fs";
 import path from "node:path";
 import { describe, expect, test } from "vitest";
 import { shellWord } from "../../../shared/text.ts";
@@ -144,7 +143,7 @@ describe.runIf(HAS_PRIVATE_NETWORKS)("by hand", () => {
     expect(await terminal.keysWithout("paid")).toEqual([]);
   });
 
-  test("a disk turns up after it was given up", async () => {
+  test("a disk turns up after it was given up, and the operator reads its files", async () => {
     const { terminal, cluster } = await startByHand(2, 1);
     await terminal.kill("5002");
     await terminal.must("mv data/node-5002 terminal/mislaid");
@@ -157,13 +156,14 @@ describe.runIf(HAS_PRIVATE_NETWORKS)("by hand", () => {
     await soon(() => expect(terminal.scrollback).toContain("joined the cluster"));
     expect(await followStatus(terminal, { cluster, lost: [] })).toEqual([]);
     const aside = "data/node-5002/before-restored-1";
-    expect(terminal.scrollback).toContain(aside);
-    const kept = contentsOf(path.join(folder, aside));
-    expect(missing.filter((key) => !kept.includes(key))).toEqual([]);
+    expect(await terminal.must("./runtime status")).toContain(aside);
+
+    // "Read kept files" in docs/failures.md.
+    await terminal.kill("serve", "5001", "5002");
+    await terminal.must(`cp -a ${aside} kept && rm -r data`);
+    await terminal.start("./node_server 5002 --data-dir kept", `${SERVE} --join 127.0.0.1:5002`);
+    expect(await followStatus(terminal, { cluster, lost: ["A", "coordinator"] })).toContain("recover");
+    const stillMissing = await terminal.keysWithout("paid");
+    expect(missing.filter((key) => stillMissing.includes(key))).toEqual([]);
   });
 });
-
-function contentsOf(directory: string): Buffer {
-  const entries = fs.readdirSync(directory, { recursive: true, withFileTypes: true }).filter((one) => one.isFile());
-  return Buffer.concat(entries.map(({ parentPath, name }) => fs.readFileSync(path.join(parentPath, name))));
-}

@@ -74,7 +74,7 @@ test("V1–V3: after two of three voters are lost, the last one elects a leader 
   expect(await cluster.roleOf("first")).toBe("waiting");
   const done = recover(cluster, ["--unsafe"], ["gone", id]);
   expect(done.status, done.said).toBe(0);
-  expect(done.said).toContain("writes at level one in 4096 slots");
+  expect(done.said).toContain("some writes in 4096 slots");
   expect(done.said).toContain("`status` has the next step");
   expect(await cluster.leader()).toBe("first");
   // M2: the last node soon serves alone, with all of its data.
