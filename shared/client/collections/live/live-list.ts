@@ -1,19 +1,13 @@
 // `watch` of a collection: reads a list again whenever a change may have reached its page (I13).
-//
-// A change only marks the list as stale. The read follows when the loop asks for its next page, so
-// a burst or a slow loop skips to the latest one, and nothing is buffered.
 import { createHash } from "node:crypto";
 import { types } from "node:util";
+import { LiveLoop } from "../../watches/live-loop.ts";
 import type { KvError } from "../../../errors.ts";
 import type { Fields } from "../../../json.ts";
 import { LIVE_LIST_PAUSE_MS, LIVE_LIST_READS_MAX } from "../../../limits.ts";
-import { monotonicMs } from "../../../process/clock.ts";
 import { CallDeadline } from "../../connection/takeover-signs.ts";
-import { clientClosed } from "../../requests/close-gate.ts";
 import { isFinal, isRetryable } from "../../requests/retries/retry-transient.ts";
-import { onAbort } from "../../waits/abort.ts";
-import { closable } from "../../waits/closable.ts";
-import { backoffMs, type Deadline, pause, waitFor } from "../../waits/deadline.ts";
+import { backoffMs, waitFor } from "../../waits/deadline.ts";
 import { checkCall, declaredIndex, whereOf } from "../model/arguments.ts";
 import { type DeclaredIndex, definitionKey } from "../model/format.ts";
 import type { RecordPage } from "../model/types.ts";
@@ -41,18 +35,7 @@ export function watchList(store: Store, queries: Queries, query: Query, options:
   const groups = subjectsOfQuery(schema, index, whereOf(index, query.where));
   const watched = { ...query, where: snapshotOf(query.where as Fields), index, groups };
   const asked = snapshotOf(options);
-  let list: LiveList | undefined;
-  async function* pages(): Pages {
-    if (asked.signal?.aborted) return;
-    if (store.internals.gate.refuses) throw clientClosed();
-    list = new LiveList(store, queries, watched, asked);
-    try {
-      for (let page = await list.next(); page; page = await list.next()) yield page;
-    } finally {
-      list.close();
-    }
-  }
-  return closable(pages(), () => list?.close());
+  return LiveLoop.results(store.internals, asked.signal, () => new LiveList(store, queries, watched, asked));
 }
 
 /** The caller may reuse its objects, such as one Date for each day of a week. */
@@ -67,65 +50,50 @@ interface WatchedQuery extends Query {
   readonly groups: readonly string[];
 }
 
-class LiveList implements Subscriber {
+class LiveList extends LiveLoop<RecordPage<Fields>> implements Subscriber {
   readonly #store: Store;
   readonly #queries: Queries;
   readonly #query: WatchedQuery;
   readonly #options: PageOptions;
   readonly #tenantFeed: SharedFeed;
   readonly #definitionFeed: SharedFeed;
-  readonly #closing = new AbortController();
-  readonly #unsubscribeAbort: () => void;
   #error: KvError | undefined;
-  #isStale = true;
-  #onWake: (() => void) | undefined;
-  #nextReadAtMs = 0;
   /** Of the last page. Undefined before the first. */
   #digest: string | undefined;
 
   constructor(store: Store, queries: Queries, query: WatchedQuery, options: PageOptions) {
-    const { finder, prefix, watches } = store.internals;
+    super();
+    const { finder, prefix } = store.internals;
     this.#store = store;
     this.#queries = queries;
     this.#query = query;
-    this.#options = { ...options, signal: this.#closing.signal };
+    this.#options = { ...options, signal: this.closing };
     this.#tenantFeed = SharedFeed.of(finder, prefix + query.scope);
     this.#tenantFeed.subscribe(this, query.groups);
     this.#definitionFeed = SharedFeed.of(finder, prefix + store.root, DEFINITION);
     this.#definitionFeed.subscribe(this, [prefixOf(DEFINITION)]);
-    this.#unsubscribeAbort = onAbort(options.signal, () => this.close());
-    watches.add(this);
   }
 
   get index(): DeclaredIndex {
     return this.#query.index;
   }
 
-  wake(): void {
-    this.#isStale = true;
-    this.#onWake?.();
-    this.#onWake = undefined; // Node.js takes microseconds to report a second resolve
-  }
-
   /** @param error What the loop throws. */
-  close(error?: KvError): void {
-    if (this.#isClosed) return;
+  override close(error?: KvError): void {
+    if (this.isClosed) return;
     this.#error = error;
-    this.#closing.abort();
+    super.close();
     this.#tenantFeed.unsubscribe(this);
     this.#definitionFeed.unsubscribe(this);
-    this.#unsubscribeAbort();
-    this.#store.internals.watches.delete(this);
     this.wake();
   }
 
-  /** @returns undefined at the end */
-  async next(): Promise<RecordPage<Fields> | undefined> {
+  protected async next(): Promise<{ readonly value: RecordPage<Fields> } | undefined> {
     try {
       const page = await (this.#digest === undefined ? this.#firstPage() : this.#laterPage());
-      if (!this.#isClosed) return page;
+      if (!this.isClosed) return page && { value: page };
     } catch (error) {
-      if (!this.#isClosed) throw error;
+      if (!this.isClosed) throw error;
     }
     if (this.#error) throw this.#error;
     return undefined;
@@ -137,10 +105,7 @@ class LiveList implements Subscriber {
     const { timeoutMs = internals.explicitTimeoutMs, signal } = this.#options;
     const deadline = new CallDeadline(internals.finder.takeover, { timeoutMs, signal });
     while (!this.#isEstablished) {
-      const result = await waitFor(deadline, (done) => {
-        this.#onWake = done;
-        return () => (this.#onWake = undefined);
-      });
+      const result = await waitFor(deadline, (done) => this.onNextWake(done));
       if (result !== "done") break;
     }
     return await this.#readInQueue(FIRST_PAGES, timeoutMs ?? internals.timeoutMs);
@@ -148,12 +113,12 @@ class LiveList implements Subscriber {
 
   async #laterPage(): Promise<RecordPage<Fields> | undefined> {
     let failures = 0;
-    while (!this.#isClosed) {
-      if (!this.#isStale || !this.#isEstablished) {
-        await new Promise<void>((resolve) => (this.#onWake = resolve));
+    while (!this.isClosed) {
+      if (!this.isStale || !this.#isEstablished) {
+        await this.woken();
         continue;
       }
-      await pause(this.#untilClosed, this.#nextReadAtMs - monotonicMs());
+      await this.untilNextRead();
       try {
         const page = await this.#readInQueue(LATER_PAGES, Infinity);
         if (page) return page;
@@ -164,27 +129,27 @@ class LiveList implements Subscriber {
           // A restore or a build is under way, and the new definition will wake the list.
           continue;
         }
-        this.#isStale = true;
-        this.#nextReadAtMs = monotonicMs() + backoffMs(++failures);
+        this.isStale = true;
+        this.delayNextRead(backoffMs(++failures));
       }
     }
     return undefined;
   }
 
   #readInQueue(queue: typeof FIRST_PAGES, outageMs: number): Promise<RecordPage<Fields> | undefined> {
-    return inQueue(this.#store.internals.finder, queue, { ...this.#untilClosed, outageMs }, () =>
+    return inQueue(this.#store.internals.finder, queue, { ...this.untilClosed, outageMs }, () =>
       this.#tenantFeed.logging((changed) => this.#read(changed)),
     );
   }
 
   /** @returns undefined unless the page differs from the last */
   async #read(changed: ReadonlySet<string>): Promise<RecordPage<Fields> | undefined> {
-    this.#isStale = false; // before the read, so that a change during it causes another
+    this.isStale = false; // before the read, so that a change during it causes another
     // A later page is retried after a timeout, so with a deadline a slow filter would never finish.
     const searchMs = this.#digest === undefined ? undefined : Infinity;
     const page = await readPage(this.#store, this.#queries, this.#query, this.#options, searchMs);
-    if (this.#isClosed) return undefined;
-    this.#nextReadAtMs = monotonicMs() + LIVE_LIST_PAUSE_MS;
+    if (this.isClosed) return undefined;
+    this.delayNextRead(LIVE_LIST_PAUSE_MS);
     // A record can go without its entries, as when an operator deletes its key.
     const records = [...page.found.keys()].map(subjectOfRecord);
     this.#tenantFeed.subscribe(this, [...this.#query.groups, ...records]);
@@ -196,14 +161,6 @@ class LiveList implements Subscriber {
 
   get #isEstablished(): boolean {
     return this.#tenantFeed.isEstablished && this.#definitionFeed.isEstablished;
-  }
-
-  get #isClosed(): boolean {
-    return this.#closing.signal.aborted;
-  }
-
-  get #untilClosed(): Deadline {
-    return { deadlineAtMs: Infinity, signal: this.#closing.signal };
   }
 }
 
