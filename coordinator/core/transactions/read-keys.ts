@@ -16,19 +16,26 @@ const CONCURRENT_READS_MAX = 128;
 const COUNTER_WEIGHT_MAX = 64;
 
 /** What a quorum agrees on for each key. A long value is `OMITTED`, unless an `ifValue` has it. */
-export function* readAll(
+export function readAll(
   keys: readonly LockedKey[],
   waits: Waits,
   operation: AtomicOperation,
 ): Coroutine<Map<string, ReadResult> | KvError> {
-  const found = new Map<string, ReadResult>();
   const expected = expectedValues(operation);
   // T10: only the whole record has the id of the operation that wrote it.
   const searched = new Set(operation.earliest ? operation.changes.map(({ key }) => key) : []);
+  return readEach(keys, (one) => read(one, waits, expected.get(one.key) ?? [], searched.has(one.key)));
+}
+
+/** Stops at the first error. */
+export function* readEach(
+  keys: readonly LockedKey[],
+  readOne: (key: LockedKey) => Coroutine<ReadResult | KvError>,
+): Coroutine<Map<string, ReadResult> | KvError> {
+  const found = new Map<string, ReadResult>();
   for (let start = 0; start < keys.length; start += CONCURRENT_READS_MAX) {
     const batch = keys.slice(start, start + CONCURRENT_READS_MAX);
-    const reads = batch.map((one) => run(read(one, waits, expected.get(one.key) ?? [], searched.has(one.key))));
-    const results = yield* wait(all(reads));
+    const results = yield* wait(all(batch.map((one) => run(readOne(one)))));
     for (const [index, { key }] of batch.entries()) {
       const result = results[index] as ReadResult | KvError;
       if (result instanceof KvError) return result;
@@ -36,6 +43,16 @@ export function* readAll(
     }
   }
   return found;
+}
+
+/** E3, E4: an expired value is absent, once a quorum has its tombstone. Updates `found`. */
+export function* deleteExpired(
+  expired: readonly LockedKey[],
+  found: Map<string, ReadResult>,
+): Coroutine<KvError | undefined> {
+  const deleted = yield* wait(all(expired.map((key) => run(key.deleteExpired()))));
+  for (const { key } of expired) found.set(key, { status: "ok", version: [0, 0], value: null, expiresAt: 0 });
+  return deleted.find((result) => result instanceof KvError);
 }
 
 function* read(

@@ -143,6 +143,7 @@ describe("with a valid token", () => {
     const port = await guarded();
     const reads = [
       "get",
+      "snapshot",
       "scan",
       "where",
       "status",

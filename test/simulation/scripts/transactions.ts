@@ -1,8 +1,22 @@
 // Scripted scenarios for transactions (T). With one copy, the journal of each key is on another
 // node. transactions.slow.test.ts has the scenarios that need two disjoint quorums.
+import type { ChangedKey } from "../../../shared/protocol/client-messages.ts";
 import type { Message } from "../world/network.ts";
 import { retryOf } from "./leader.ts";
-import { A, B, C, FIRST, KEY, resultOf, type ScriptedCluster, type Scripts, SECOND, step, writes } from "./script.ts";
+import {
+  A,
+  B,
+  C,
+  expirySweep,
+  FIRST,
+  KEY,
+  resultOf,
+  type ScriptedCluster,
+  type Scripts,
+  SECOND,
+  step,
+  writes,
+} from "./script.ts";
 
 function putAll(keys: readonly string[], value: string): Message {
   return { op: "atomic", changes: keys.map((key) => ({ op: "put", key, value })) };
@@ -14,6 +28,14 @@ function transfer(from: string, to: string): Message {
     { op: "increment", key: `bank~${to}`, by: "10" },
   ];
   return { op: "atomic", changes };
+}
+
+function snapshotOf(keys: readonly string[]): Message {
+  return { op: "snapshot", checks: keys.map((key) => ({ key, version: null })) };
+}
+
+function valuesIn({ changed }: Message): unknown[] {
+  return (changed as readonly ChangedKey[]).map(({ found }) => found?.value);
 }
 
 /**
@@ -237,5 +259,34 @@ export const TRANSACTION_SCRIPTS: Scripts = {
     },
     withRule: { results: ["ok", "OUT_OF_BOUNDS"], orders: "1", stock: "0" },
     withoutRule: { results: ["ok", "ok"], orders: "2", stock: "0" },
+  },
+
+  // A has answered the snapshot's read, and B gets its own after a commit of both keys.
+  T18: {
+    copies: 1,
+    run(cluster) {
+      const keys = [cluster.keyOn("A"), cluster.keyOn("B")];
+      cluster.must(putAll(keys, "old"));
+      cluster.world.runFor(100);
+      const end = cluster.delay(200, ({ to, message }) => to === B && "reads" in message);
+      const read = cluster.send(snapshotOf(keys));
+      cluster.world.runFor(20);
+      end();
+      cluster.must(putAll(keys, "new"));
+      return valuesIn(read());
+    },
+    withRule: ["old", "old"],
+    withoutRule: ["old", "new"],
+  },
+
+  "T18-expiry": {
+    run(cluster) {
+      cluster.drop(expirySweep);
+      cluster.put("session", { ttlMs: 50 });
+      cluster.world.runFor(100);
+      return valuesIn(cluster.must(snapshotOf([KEY])));
+    },
+    withRule: [],
+    withoutRule: ["session"],
   },
 };

@@ -4,6 +4,7 @@ import {
   type AtomicMessage,
   AttemptHistory,
   type OperationMessage,
+  type SnapshotMessage,
 } from "../../../shared/client/requests/retries/retry.ts";
 import { type ErrorCode, KvError } from "../../../shared/errors.ts";
 import { DEADLINE_MS_MAX, OPERATIONS_REMEMBERED_MAX, OPERATIONS_REMEMBERED_MS } from "../../../shared/limits.ts";
@@ -16,7 +17,7 @@ import { Process } from "../world/process.ts";
 import { between, pick, type Random } from "../world/random.ts";
 import { RpcConnection, type World } from "../world/world.ts";
 
-export type ClientMessage = OperationMessage | AtomicMessage;
+export type ClientMessage = OperationMessage | AtomicMessage | SnapshotMessage;
 
 export interface Recorded {
   ok(answer: Message): void;
@@ -177,7 +178,7 @@ export class Client<Sent extends ClientMessage> {
   #checkDisks(message: ClientMessage, version: Version, sentIn: Confirmed["sentIn"]): void {
     if (message.op === "atomic")
       for (const { key } of message.changes ?? []) checkDurable(this.#world, { key, version, level: "quorum" });
-    else if (message.op !== "scan")
+    else if ("key" in message)
       checkDurable(this.#world, { key: message.key, version, level: message.consistency ?? "quorum", sentIn });
   }
 

@@ -1,17 +1,18 @@
-// The transactional workload (T1 to T14). It runs beside the other clients, and has keys of
+// The transactional workload (T1 to T14, T18). It runs beside the other clients, and has keys of
 // its own. There are four kinds of keys:
 //
 //   left, right    get the same value, or are deleted together. In some runs, a few values are large
 //   debit, credit  counters: one goes up and the other down, together, often with a bound
 //   seat 1, …      are never deleted: one is taken if another one is free
 //   spare 1, …     are never written: some transactions check all of them
-import type { AtomicMessage, OperationMessage } from "../../../shared/client/requests/retries/retry.ts";
+import type { SnapshotMessage } from "../../../shared/client/requests/retries/retry.ts";
 import type { KvError } from "../../../shared/errors.ts";
 import { ATOMIC_BATCH_KEYS, JOURNAL_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
 import type { AtomicChange, AtomicCheck } from "../../../shared/protocol/atomic.ts";
+import type { ChangedKey } from "../../../shared/protocol/client-messages.ts";
 import type { WireValue } from "../../../shared/model/record.ts";
 import { textOf } from "../../../shared/model/value.ts";
-import { Client, type Recorded } from "./client.ts";
+import { Client, type ClientMessage as Sent, type Recorded } from "./client.ts";
 import { labelOf } from "./large-clients.ts";
 import type { Message } from "../world/network.ts";
 import { Process } from "../world/process.ts";
@@ -51,8 +52,6 @@ const PADDINGS = [
 const READ_MS_MAX = 20_000;
 /** Client numbers start here, apart from all others. Even ones use compact messages. */
 const CLIENT_FIRST = 1_000;
-
-type Sent = AtomicMessage | OperationMessage;
 
 export class Transactors {
   readonly keys: readonly string[];
@@ -115,6 +114,7 @@ export class Transactors {
   #draw(random: Random): Sent {
     const timeoutMs = pick(random, this.#plan.timeoutsMs) ?? 1_000;
     const dice = random();
+    if (dice < 0.1) return { op: "snapshot", checks: this.#drawChecks(), timeoutMs };
     if (dice < 0.35) return { op: "get", key: pick(random, this.keys) ?? "", timeoutMs };
     const value = `v${++this.#values}`;
     if (dice < 0.45) {
@@ -131,6 +131,13 @@ export class Transactors {
     const check = { key: dice < 0.85 ? (pick(random, this.#pair) ?? "") : (this.#seats[free] ?? ""), version: null };
     const checks = dice < 0.97 ? [check] : [...this.#spareChecks, check];
     return { op: "atomic", checks, changes: [{ op: "put", key: taken, value }], timeoutMs };
+  }
+
+  /** Keys that change together, often with others, and what was last seen of each. */
+  #drawChecks(): readonly AtomicCheck[] {
+    const random = this.#world.stream("snapshots");
+    const keys = pick(random, [this.#pair, this.#counters, this.keys, this.keys.toReversed()]);
+    return keys.map((key) => ({ key, version: this.#known.get(key) ?? null }));
   }
 
   #padded(label: string): string {
@@ -197,8 +204,9 @@ export class Transactors {
   }
 
   #ok(record: AtomicRecord, message: Sent, answer: Message): void {
-    const version = String(answer["version"]);
     this.#end(record, "ok");
+    if (message.op === "snapshot") return this.#snapshotRead(record, message, answer["changed"] as ChangedKey[]);
+    const version = String(answer["version"]);
     this.#world.trace(`${record.name}: ${version} ${message.op === "get" ? labelOf(String(answer["value"])) : ""}`);
     if (message.op === "get") {
       const value = answer["value"] === null ? null : labelIn(answer["value"] as string);
@@ -214,6 +222,20 @@ export class Transactors {
     if (message.op === "atomic") record.reads = (message.checks ?? []).flatMap((check) => this.#seenBy(check));
     for (const [key, value] of record.writes) this.#known.set(key, value === null ? null : version);
     if (message.op === "atomic") for (const key of record.writes.keys()) this.onCommitted(key);
+  }
+
+  #snapshotRead(record: AtomicRecord, { checks }: SnapshotMessage, changed: readonly ChangedKey[]): void {
+    for (const [index, check] of checks.entries()) {
+      const { key } = check;
+      const change = changed.find((one) => one.index === index);
+      if (change && change.found === undefined) continue;
+      const version = change ? (change.found?.version ?? null) : check.version;
+      const seen = change?.found && { key, version: change.found.version, value: labelIn(change.found.value) };
+      record.reads = [...record.reads, ...(seen ? [seen] : this.#seenBy({ key, version }))];
+      if (version === null) record.absent = [...record.absent, key];
+      this.#known.set(key, version);
+    }
+    this.#world.trace(`${record.name}: ${record.reads.map(({ key, version }) => `${key}=${version}`).join(", ")}`);
   }
 
   /** Whether the key's tombstone may have been purged, so that its version says nothing. */
@@ -244,7 +266,8 @@ export class Transactors {
       const { key, version } = error.details;
       if (typeof version === "string") record.reads = [{ key: String(key), version, value: "?" }];
     } else if (error.code === "NOT_FOUND" && message.op === "delete") this.#end(record, "ok");
-    else if (message.op === "get" || error.outcome === "failed") this.#end(record, "failed");
+    else if (message.op === "get" || message.op === "snapshot" || error.outcome === "failed")
+      this.#end(record, "failed");
   }
 
   /** Records a read that bypasses the leader. */
@@ -332,6 +355,7 @@ function limitText(change: AtomicChange): string {
 }
 
 function describe(message: Sent): string {
+  if (message.op === "snapshot") return `snapshot of ${message.checks.map(({ key }) => key).join(", ")}`;
   if (message.op !== "atomic")
     return `${message.op} ${"key" in message ? message.key : ""}${"value" in message ? `=${labelIn(message.value)}` : ""}`;
   const checks = (message.checks ?? []).map(({ key, version }) => `check ${key}=${version}`);

@@ -52,6 +52,7 @@ const ATTEMPTS_MAX = 3;
 
 export type OperationMessage = WithoutId<DataRequest | ScanRequest>;
 export type AtomicMessage = WithoutId<RequestOf<"atomic">>;
+export type SnapshotMessage = WithoutId<RequestOf<"snapshot">>;
 
 /**
  * What to do after a failed attempt. `find leader`: ask another coordinator. `retry`: costs one
@@ -69,7 +70,7 @@ export interface Doubt {
 }
 
 /** The failed attempts of one operation, and what follows from them. */
-export class AttemptHistory<Message extends OperationMessage | AtomicMessage = OperationMessage> {
+export class AttemptHistory<Message extends OperationMessage | AtomicMessage | SnapshotMessage = OperationMessage> {
   readonly #message: Message;
   readonly #writes: boolean;
   #attempts = 0;
