@@ -19,6 +19,7 @@ import type { Backpressure, PausableConnection } from "../../shared/net/backpres
 import { COUNTED_BYTES_MIN, type Holder, type Reservation } from "../../shared/net/memory-budget.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
 import { keysIn } from "./commands/data-command.ts";
+import { type KeyLock, KeyLocks, lockOf } from "./key-locks.ts";
 import { LifeCycle } from "./life-cycle.ts";
 import type { RedisMetrics } from "./metrics.ts";
 import type { Frame } from "./pubsub/frames.ts";
@@ -70,12 +71,6 @@ export interface ConnectionHost {
   closed(): void;
 }
 
-/** Of a read-modify-write command in flight. The batcher orders those with the same `batchKey`. */
-interface KeyLock {
-  readonly batchKey: string;
-  readonly keys: ReadonlySet<string>;
-}
-
 /** What a request holds while it runs. */
 interface Claims {
   readonly cost: RequestCost;
@@ -97,7 +92,7 @@ export class RedisConnection implements PausableConnection, Holder {
   /** Whether the request in flight excludes all others. */
   #isExclusive = false;
   #isBlocking = false;
-  readonly #keyLocks = new Set<KeyLock>();
+  readonly #keyLocks = new KeyLocks();
   /** The next request, if it has to wait for conflicting ones. */
   #waiting: readonly string[] | undefined;
   #isFlushScheduled = false;
@@ -267,11 +262,8 @@ export class RedisConnection implements PausableConnection, Holder {
     const args = request.slice(1);
     const excludes = command?.changesContext?.(args, session) ? "all" : command?.excludes?.(args);
     const isExclusive = excludes === "all";
-    const needsKeys = excludes === "keys" || this.#keyLocks.size > 0;
-    const keys = needsKeys && command?.keys !== undefined ? keysIn(args, command.keys) : [];
-    // Scripts have a batcher of their own.
-    const batchKey = excludes === "keys" ? [name.startsWith("eval"), ...keys].join("\n") : undefined;
-    const mustWait = this.#isLocked(keys, batchKey) || (isExclusive && this.#running > 0);
+    const lock = command && excludes && !isExclusive ? lockOf(name, command, args, excludes) : undefined;
+    const mustWait = this.#keyLocks.blocks(command, args, lock) || (isExclusive && this.#running > 0);
     this.#waiting = mustWait ? request : undefined;
     if (mustWait) return false;
     const beganAtMs = monotonicMs();
@@ -301,16 +293,9 @@ export class RedisConnection implements PausableConnection, Holder {
       if (this.#reader.limits === UNAUTHENTICATED_LIMITS && session.isAuthenticated) this.#authenticated();
       this.#scheduleFlush();
     };
-    const lock = batchKey === undefined ? undefined : { batchKey, keys: new Set(keys) };
     if (reply instanceof Promise) this.#trackRunning(reply, ended, { cost, isExclusive, lock });
     else ended(reply);
     return true;
-  }
-
-  #isLocked(keys: readonly string[], batchKey: string | undefined): boolean {
-    for (const lock of this.#keyLocks)
-      if (lock.batchKey !== batchKey && keys.some((key) => lock.keys.has(key))) return true;
-    return false;
   }
 
   /** @param requests Their keys are named. */

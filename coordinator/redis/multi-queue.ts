@@ -6,7 +6,7 @@
 import type { Holder, MemoryBudget } from "../../shared/net/memory-budget.ts";
 import { BATCH, OK } from "./replies.ts";
 import { argsBytes, detached, type Reply, RedisError } from "./resp.ts";
-import type { Versions } from "./keyspace/optimistic.ts";
+import type { Versions } from "./keyspace/snapshots.ts";
 
 const QUEUED = { status: "QUEUED" };
 const QUEUED_MAX = 10_000;

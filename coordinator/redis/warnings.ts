@@ -13,7 +13,7 @@ const SUBJECTS_MAX = 20;
 const KEYS_SHOWN = 3;
 const TEXT_CHARS_MAX = 300;
 
-/** EXEC and batches put their own words before the cause. */
+/** EXEC and a DEL in steps put their own words before the cause. */
 const REFUSED = /^(?:(?:EXECABORT|UNKNOWN) [^:]*: )?(?:TOO_LARGE|NOPERM) /;
 /** The rest of these replies quotes arguments. */
 const UNKNOWN_COMMAND = /^ERR unknown (?:command|subcommand|Redis command called from script)/i;

@@ -7,7 +7,8 @@ import { block } from "./blocking.ts";
 import { DATA_COMMANDS } from "./table.ts";
 import { type DataCommand, FIRST, keysIn } from "./data-command.ts";
 import { checkBlockingPop } from "../job-queues.ts";
-import { catchErrors, BATCH } from "../replies.ts";
+import type { Exclusion } from "../key-locks.ts";
+import { catchErrors } from "../replies.ts";
 import { RedisError, type Reply } from "../resp.ts";
 import type { Change, Command, RedisSession } from "../session.ts";
 import { FAST_PATHS } from "./fast-paths.ts";
@@ -28,7 +29,11 @@ function forClients(name: string, command: DataCommand): Command {
   const { writes = false, blocksOn, keys = FIRST } = command;
   const fastPath = Object.hasOwn(FAST_PATHS, name) ? FAST_PATHS[name] : undefined;
   const hasFastPath = (args: Args): boolean => fastPath !== undefined && fastPath.supports?.(args) !== false;
-  const isLong = (args: Args): boolean => args.length > BATCH || fastPath?.isLong?.(args) === true;
+  const excludes = (args: Args): Exclusion | false => {
+    if (blocksOn) return "all";
+    if (hasFastPath(args)) return args.length > 1 && (fastPath?.excludes ?? false);
+    return writes ? "other batches" : keys !== FIRST && "writes";
+  };
   const namesOf = (args: Args, session: RedisSession): string[] => {
     const names = session.keysOf(keysIn(args, keys));
     if (names.length <= ATOMIC_CHECKED_KEYS_MAX) return names;
@@ -50,17 +55,17 @@ function forClients(name: string, command: DataCommand): Command {
   return {
     ...command,
     keys,
-    excludes: (args) =>
-      blocksOn || (hasFastPath(args) && isLong(args)) ? "all" : writes && !hasFastPath(args) && "keys",
+    excludes,
     ...(runBlocking && { runBlocking }),
     run: (args, session, tx) => {
       if (tx === undefined && fastPath !== undefined && hasFastPath(args)) return fastPath.run(args, session);
       const { port, level, target } = session;
       const [run, names] = [changeOf(args, session), namesOf(args, session)];
       if (tx !== undefined || writes) return port.changes.submit(run, names, target, tx);
-      return port
-        .reserve()
-        .during((reservation) => run(new RedisTransaction({ ...target, consistency: level }, reservation)));
+      return port.reserve().during((reservation) => {
+        const reader = new RedisTransaction({ ...target, consistency: level }, reservation);
+        return names.length === 1 || level === "one" ? run(reader) : reader.runOnOneState(run);
+      });
     },
   };
 }

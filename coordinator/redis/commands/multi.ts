@@ -1,21 +1,16 @@
 // MULTI, EXEC and WATCH. EXEC runs the queued commands as one optimistic transaction.
 //
-// If that exceeds the limits of the cluster's transactions, EXEC falls back to running the commands
-// non-atomically. With WATCH it fails instead, because the watched keys could change in between.
-import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_BATCH_KEYS } from "../../../shared/limits.ts";
-import type { Reservation } from "../../../shared/net/memory-budget.ts";
-import { isTooLarge } from "../../../shared/protocol/atomic.ts";
+// Beyond the limits of the cluster's transactions, it is refused, and changes nothing.
 import type { Args } from "../arguments.ts";
-import { ALL, keysIn } from "./data-command.ts";
-import { BATCH, failedRead, firstFatal, inBatches, OK, writeFailureOf } from "../replies.ts";
+import { ALL } from "./data-command.ts";
+import { failedRead, firstFatal, inBatches, OK } from "../replies.ts";
 import { detached, NULL_ARRAY, RedisError, type Reply } from "../resp.ts";
 import { type Command, type RedisSession, type Request, run } from "../session.ts";
 import type { Queued } from "../multi-queue.ts";
-import { runOptimistically, type RedisTransaction } from "../keyspace/optimistic.ts";
-import { WorkingSet } from "../keyspace/working-set.ts";
+import { adviseIfTooLarge, runOptimistically, type RedisTransaction } from "../keyspace/optimistic.ts";
 import type { Stage } from "../pubsub/publisher.ts";
-import { PUBLISH } from "./publish.ts";
-import { PUBSUB_COMMANDS } from "./pubsub.ts";
+
+const SPLIT = "Split the MULTI, or use a pipeline without MULTI";
 
 export const TRANSACTION_COMMANDS: Readonly<Record<string, Command>> = {
   multi: { arity: 1, immediate: true, run: (_args, { multi }) => multi.begin() },
@@ -49,15 +44,11 @@ async function exec(_args: Args, session: RedisSession): Promise<Reply> {
   const queued = session.endMulti("EXEC").end();
   return await session.port.reserve().during(async (reservation) => {
     reservation.add(queued.bytes);
-    const { requests, watched } = queued;
-    if (watched.size > 0 || mayFit(requests)) {
-      try {
-        return await session.publisher.afterCommit((stage) => runAtomically(queued, session, stage));
-      } catch (error) {
-        if (!isTooLarge(error) || watched.size > 0) throw error;
-      }
+    try {
+      return await session.publisher.afterCommit((stage) => runAtomically(queued, session, stage));
+    } catch (error) {
+      return adviseIfTooLarge(error, SPLIT);
     }
-    return await session.publisher.afterCommit((stage) => runAsBatch(requests, session, stage, reservation));
   });
 }
 
@@ -86,25 +77,6 @@ async function runAtomically(
   }
 }
 
-/** Its PUBLISH commands are checked first, and take effect last. @throws RedisError, KvError */
-async function runAsBatch(
-  requests: readonly Request[],
-  session: RedisSession,
-  stage: Stage,
-  reservation: Reservation,
-): Promise<Reply> {
-  const isPublish = ({ command }: Request): boolean => command === PUBSUB_COMMANDS["publish"];
-  const published = new WorkingSet(new Map(), 0);
-  for (const { args } of requests.filter(isPublish)) PUBLISH.run(args, published);
-  stage(published.outbox.messages);
-  const isSequential = requests.some(({ command, args }) => Boolean(command.excludes?.(args)));
-  const each = (request: Request): Reply | Promise<Reply> => (isPublish(request) ? 0 : run(request, session));
-  const replies = await inBatches(requests, each, { size: isSequential ? 1 : BATCH, reservation });
-  const failure = writeFailureOf(replies, requests.length);
-  if (failure !== undefined) throw new RedisError(failure.error);
-  return replies;
-}
-
 /**
  * Errors such as "not an integer" are replies, as in Redis.
  * @throws RedisError on any other error, so that no partial transaction commits
@@ -117,16 +89,4 @@ async function runAll(requests: readonly Request[], session: RedisSession, tx: R
   const failure = firstFatal(replies);
   if (failure === undefined) return replies;
   throw new RedisError(`EXECABORT Transaction discarded because of: ${failure.error}`);
-}
-
-/** An estimate that spares a bulk load a futile attempt. A script may only read its keys. */
-function mayFit(requests: readonly Request[]): boolean {
-  const writes = requests.filter(({ command }) => command.writes === true && typeof command.keys !== "function");
-  return (
-    keysOf(writes).size <= ATOMIC_BATCH_KEYS && keysOf(requests).size <= ATOMIC_CHECKED_KEYS_MAX + ATOMIC_BATCH_KEYS
-  );
-}
-
-function keysOf(requests: readonly Request[]): ReadonlySet<string> {
-  return new Set(requests.flatMap(({ command: { keys = [0, 0, 0] }, args }) => keysIn(args, keys)));
 }

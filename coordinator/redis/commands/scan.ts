@@ -2,7 +2,7 @@
 import type { ScanPage } from "../../../shared/client/client.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { literalPrefix } from "../../../shared/glob.ts";
-import { ATOMIC_BATCH_KEYS, SCAN_LIMIT_MAX } from "../../../shared/limits.ts";
+import { ATOMIC_KEYS_MAX, SCAN_LIMIT_MAX } from "../../../shared/limits.ts";
 import type { Reservation } from "../../../shared/net/memory-budget.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { parseChoice, type Args } from "../arguments.ts";
@@ -145,7 +145,7 @@ async function flush(kv: Store, tx?: RedisTransaction, database?: number): Promi
     for (let { value: page } = first; page; { value: page } = await pages.next()) {
       const keys = page.keys.filter(isFlushed);
       deleteInTransaction(keys);
-      if (tx && tx.workingSet.changedKeys.size > ATOMIC_BATCH_KEYS) return; // the commit refuses it
+      if (tx && tx.workingSet.changedKeys.size > ATOMIC_KEYS_MAX) return; // the commit refuses it
       if (tx === undefined) await kv.deleteMany(keys, { found: false });
     }
   };

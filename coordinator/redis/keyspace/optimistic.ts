@@ -3,7 +3,8 @@
 //
 // A transaction loads keys into a working set, runs commands on it, and commits the writes
 // atomically, on condition that the keys it read still have their versions. On a conflict,
-// `runOptimistically` runs it again.
+// `runOptimistically` runs it again. One that only reads gets the new values from the leader instead
+// (snapshots.ts), so busy keys cannot starve it.
 //
 // A connection's later requests for those keys wait for such a transaction, so its own requests are
 // unordered (C23). They do not wait for a command that only reads.
@@ -11,25 +12,25 @@ import type { Entry, Level } from "../../../shared/client/client.ts";
 import { conflictingKey, retryConflicts, SERIALIZED } from "../../../shared/client/requests/retries/retry-conflicts.ts";
 import { unordered } from "../../../shared/client/requests/queues/unordered.ts";
 import { KvError } from "../../../shared/errors.ts";
-import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_BATCH_KEYS } from "../../../shared/limits.ts";
+import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
 import type { Reservation } from "../../../shared/net/memory-budget.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
+import { isTooLarge } from "../../../shared/protocol/atomic.ts";
 import type { Args } from "../arguments.ts";
 import type { ConflictQueues } from "./conflict-queues.ts";
 import { type DataCommand, keysIn } from "../commands/data-command.ts";
 import { WorkingSet, KeyNotLoaded } from "./working-set.ts";
 import { failedRead } from "../replies.ts";
 import { RedisError, type Reply, replyBytes } from "../resp.ts";
+import type { Snapshots, Versions } from "./snapshots.ts";
 import type { Store } from "../store.ts";
 import type { Warnings } from "../warnings.ts";
 import { type Expiry, type Item, encodeValue, type Stored, type Value, decodeValue } from "./values.ts";
 
-/** By key. Null if the key was absent. */
-export type Versions = ReadonlyMap<string, string | null>;
-
 /** Where a transaction reads and writes. */
 export interface Target {
   readonly kv: Store;
+  readonly snapshots: Snapshots;
   readonly consistency: Level;
   readonly conflicts: ConflictQueues;
   readonly reserve: () => Reservation;
@@ -42,12 +43,14 @@ const LOAD_GROUP_KEYS = 128;
 const LOADED_BYTES_MAX = 128 * 1024 * 1024;
 
 export class RedisTransaction {
-  readonly workingSet = new WorkingSet(new Map(), 0);
+  workingSet = new WorkingSet(new Map(), 0);
   /** Counts the values that it has loaded or derived, and the replies of its commands. */
   readonly reservation: Reservation;
   readonly #target: Target;
   readonly #readOptions: { readonly consistency: Level };
   readonly #versions = new Map<string, string | null>();
+  /** The keys that the leader has last confirmed to be of one state. */
+  #confirmed: Versions = new Map();
   #loadedBytes = 0;
   #reservedDerivedBytes = 0;
   /** The first failed read, or exceeded limit. It prevents the commit. */
@@ -106,7 +109,64 @@ export class RedisTransaction {
   #runLoaded({ run }: DataCommand, args: Args): Reply {
     const reply = run(args, this.workingSet);
     this.reserveDerived();
+    this.#checkKeyCount(this.workingSet.read.size);
     return reply;
+  }
+
+  /** @throws KvError TOO_LARGE */
+  #checkKeyCount(checked: number): void {
+    if (checked <= ATOMIC_CHECKED_KEYS_MAX && this.workingSet.changedKeys.size <= ATOMIC_KEYS_MAX) return;
+    const error = tooLarge(`read ${ATOMIC_CHECKED_KEYS_MAX} keys and change ${ATOMIC_KEYS_MAX}`);
+    this.#failure ??= error;
+    throw error;
+  }
+
+  /**
+   * Runs an action. If that only reads, it runs again until its keys are of one state.
+   * @throws KvError, RedisError
+   */
+  async runOnOneState<Result>(
+    action: (tx: RedisTransaction) => Promise<Result>,
+    watched: Versions = new Map(),
+  ): Promise<Result> {
+    for (let run = 1; run <= RUNS_MAX; run++) {
+      const result = await action(this).finally(() => this.check());
+      const checks = this.#checks(watched);
+      const isLeftToCommit = this.workingSet.changedKeys.size > 0 || this.#changedAmong(watched) !== undefined;
+      if (isLeftToCommit || this.#isOneState(checks, watched) || !(await this.#refresh(checks))) return result;
+      this.workingSet = new WorkingSet(this.workingSet.items, 0);
+    }
+    throw new RedisError(CONTENDED);
+  }
+
+  /** The versions that the result depends on. */
+  #checks(watched: Versions): Versions {
+    const reads = Array.from(this.workingSet.read, (key) => [key, this.#versions.get(key) ?? null] as const);
+    return new Map([...watched, ...reads]);
+  }
+
+  /** A watched key that was loaded with another version. */
+  #changedAmong(watched: Versions): string | undefined {
+    const versions = this.#versions;
+    return [...watched].find(([key, version]) => versions.has(key) && versions.get(key) !== version)?.[0];
+  }
+
+  #isOneState(checks: Versions, watched: Versions): boolean {
+    return (checks.size <= 1 && watched.size === 0) || [...checks.keys()].every((key) => this.#confirmed.has(key));
+  }
+
+  /** Replaces the values that have changed. @returns whether there were any */
+  async #refresh(checks: Versions): Promise<boolean> {
+    this.#checkKeyCount(checks.size);
+    let hasChanged = false;
+    const onChange = (key: string, entry: Entry | null): void => {
+      hasChanged = true;
+      this.workingSet.items.delete(key);
+      this.#loaded(key, entry);
+    };
+    const refreshed = await this.#target.snapshots.refresh(checks, onChange).catch(failedRead);
+    this.#confirmed = refreshed === "confirmed" ? checks : new Map();
+    return hasChanged;
   }
 
   /** Call it after changes of the working set. @throws KvError TOO_LARGE, OVERLOADED */
@@ -129,23 +189,17 @@ export class RedisTransaction {
 
   /** @throws KvError CONDITION_FAILED if a key that was watched or read has changed; TOO_LARGE */
   async commit(watched: Versions = new Map()): Promise<void> {
-    const versions = this.#versions;
-    for (const [key, version] of watched)
-      if (versions.has(key) && versions.get(key) !== version) throw new KvError("CONDITION_FAILED", CHANGED, { key });
-    const reads = Array.from(this.workingSet.read, (key) => [key, versions.get(key)] as const);
-    const checks = new Map([...watched, ...reads]);
+    const changed = this.#changedAmong(watched);
+    if (changed !== undefined) throw new KvError("CONDITION_FAILED", CHANGED, { key: changed });
+    const checks = this.#checks(watched);
     const changes = this.workingSet.changes();
-    const [key, ...others] = new Set([...checks.keys(), ...changes.keys()]);
-    if (key === undefined) return;
-    if (others.length === 0 && watched.size === 0) {
-      const item = changes.get(key);
-      if (item !== undefined) await commitSingleKey(this.#target, key, item, checks.get(key));
-      return;
-    }
-    if (checks.size > ATOMIC_CHECKED_KEYS_MAX || changes.size > ATOMIC_BATCH_KEYS)
-      throw tooLarge(`read ${ATOMIC_CHECKED_KEYS_MAX} keys and change ${ATOMIC_BATCH_KEYS}`);
+    if (changes.size === 0 && this.#isOneState(checks, watched)) return;
+    const [key = "", ...others] = new Set([...checks.keys(), ...changes.keys()]);
+    if (others.length === 0 && watched.size === 0)
+      return await commitSingleKey(this.#target, key, changes.get(key) ?? null, checks.get(key));
+    this.#checkKeyCount(checks.size);
     const atomic = this.#target.kv.atomic();
-    for (const [name, version] of checks) atomic.check(name, version ?? null);
+    for (const [name, version] of checks) atomic.check(name, version);
     const written = new Map<string, Stored>();
     try {
       for (const [name, item] of changes) {
@@ -157,7 +211,7 @@ export class RedisTransaction {
         written.set(name, stored);
         atomic.put(name, stored, expiryOf(item));
       }
-      const committing = atomic.commit(unordered({}));
+      const committing = atomic.commit(unordered({})).catch(markIfTooLarge);
       await (changes.size === 0 ? committing.catch(failedRead) : committing);
     } finally {
       for (const [name, stored] of written) this.#target.warnings.measure(name, stored);
@@ -206,19 +260,31 @@ function storedValue(entry: Entry): string | Uint8Array {
 }
 
 function tooLarge(limit: string): KvError {
-  return new KvError("TOO_LARGE", `a transaction can ${limit}; nothing was done`);
+  return new KvError("TOO_LARGE", `a transaction can ${limit}; nothing was done`, { exceedsTransaction: true });
+}
+
+/** Rethrows the error of a commit. Unlike a value that is too large, a transaction can be split. */
+function markIfTooLarge(error: unknown): never {
+  if (!isTooLarge(error)) throw error;
+  throw new KvError("TOO_LARGE", (error as KvError).message, { exceedsTransaction: true });
+}
+
+/** Rethrows an error, with the advice if it is about the limits of a transaction. */
+export function adviseIfTooLarge(error: unknown, advice: string): never {
+  if (!(error instanceof KvError) || error.details["exceedsTransaction"] !== true) throw error;
+  throw new KvError(error.code, `${error.message}. ${advice}`);
 }
 
 /** A lost read reports an unknown outcome, but the transaction has certainly written nothing. */
 function nothingChanged(error: unknown): unknown {
-  if (!(error instanceof KvError)) return error;
+  if (!(error instanceof KvError) || error.details["exceedsTransaction"] === true) return error;
   const code = error.outcome === "unknown" ? "NO_QUORUM" : error.code;
   return new KvError(code, `nothing was changed: ${error.message}`, error.details);
 }
 
-const RUNS_MAX = 64;
+export const RUNS_MAX = 64;
 const QUEUED_MS_MAX = 30_000;
-const CONTENDED = "TRYAGAIN too much contention on this key; nothing was done";
+export const CONTENDED = "TRYAGAIN too much contention on this key; nothing was done";
 
 /**
  * Runs an action in a transaction and commits it. Retries on a conflict.
@@ -233,7 +299,7 @@ export async function runOptimistically<Result>(
   const place = target.conflicts.place();
   const attempt = async (reservation: Reservation): Promise<Result | null> => {
     const tx = new RedisTransaction(target, reservation, { isAwaited: true });
-    const result = await action(tx).finally(() => tx.check());
+    const result = await tx.runOnOneState(action, watched);
     await place.giveWay(tx.workingSet.changedKeys);
     try {
       await tx.commit(watched);

@@ -91,7 +91,9 @@ export class WorkingSet {
    */
   checkDerived(): number {
     if (this.#derivedBytes <= DERIVED_BYTES_MAX) return this.#derivedBytes;
-    throw new KvError("TOO_LARGE", "the values that it writes exceed a transaction; nothing was done");
+    throw new KvError("TOO_LARGE", "the values that it writes exceed a transaction; nothing was done", {
+      exceedsTransaction: true,
+    });
   }
 
   #setDerived(key: string, bytes: number): void {

@@ -44,7 +44,7 @@ export function fitted<Message extends object>(request: Message, { valueBytesMax
  * @throws KvError TOO_LARGE if the request fits in no form
  */
 export function checkFitsLine(request: { readonly op: string }, valueBytesMax: number): void {
-  const isAtomic = request.op === "atomic";
+  const isAtomic = request.op === "atomic" || request.op === "snapshot";
   const bytesMax = isAtomic ? requestBytesMax(valueBytesMax) : lineBytesMax(valueBytesMax);
   if (fitsInSomeForm(request, bytesMax)) return;
   const bytes = Buffer.byteLength(JSON.stringify(shortened(request)));

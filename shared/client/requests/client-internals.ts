@@ -1,10 +1,12 @@
 // What the Redis port and the adapters need of a `KvClient`, and applications must not see.
 import type { CloseGate } from "./close-gate.ts";
 import type { LeaderFinder } from "../connection/leader-finder.ts";
+import type { OperationRunner } from "./operation.ts";
 import type { OwnedWatches } from "./owned-watches.ts";
 
 export interface ClientInternals {
   readonly finder: LeaderFinder;
+  readonly runner: OperationRunner;
   readonly gate: CloseGate;
   readonly watches: OwnedWatches;
   readonly timeoutMs: number;

@@ -39,6 +39,7 @@ export function withPrefix(message: ClientMessage, prefix: string): ClientMessag
   });
   if (message.op === "atomic")
     return { ...message, checks: message.checks.map(whole), changes: message.changes.map(whole) };
+  if (message.op === "snapshot") return { ...message, checks: message.checks.map(whole) };
   if (message.op === "scan") return { ...message, prefix: wholeKey(prefix, message.prefix ?? "") };
   const text = "count estimates all keys of the cluster, not those with a prefix";
   throw new KvError(
@@ -77,5 +78,6 @@ export function errorWithoutPrefix(error: KvError, request: ClientMessage, prefi
 
 export function keysIn(message: ClientMessage): readonly string[] {
   if (message.op === "atomic") return [...message.checks, ...message.changes].map(({ key }) => key);
+  if (message.op === "snapshot") return message.checks.map(({ key }) => key);
   return "key" in message ? [message.key] : [];
 }

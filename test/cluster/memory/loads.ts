@@ -304,7 +304,7 @@ const HEALTHY: readonly Load[] = [
     name: "one MULTI of 64 MiB",
     isRegular: true,
     run: async (site) => {
-      const sets = times(64, (index) => request("SET", String(index), "v".repeat(MIB - 2)));
+      const sets = times(64, () => request("SET", "a", "v".repeat(MIB - 2)));
       const [reply] = await redisReplies(site, 1, request("MULTI") + sets.join("") + request("EXEC"));
       expect(reply).toContain(`*64\r\n${"+OK\r\n".repeat(64)}`);
     },

@@ -7,6 +7,7 @@ import type { Session } from "../../../shared/client/connection/session.ts";
 import * as limits from "../../../shared/limits.ts";
 import { type FieldSpec, OPERATIONS, type OperationSpec, type Since } from "../../../shared/protocol/operations.ts";
 import { REVISION } from "../../../shared/protocol/version.ts";
+import { clientOf } from "../../coordinator/redis/memory-store.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { until } from "../../support/polling.ts";
 import { closeEverything } from "../../support/processes/cluster-checks.ts";
@@ -96,6 +97,17 @@ describe.skipIf(!hasReleases())("the previous release", () => {
     await cluster.startCoordinator();
     await kv.get("plain");
     expect(await send()).toMatchObject([done, done, done, done, done]);
+  });
+
+  test("answers the Redis port's reads of several keys, although it has no snapshots", async () => {
+    const cluster = await ClusterProcess.start({ build: buildRelease(PREVIOUS_RELEASE), nodes: 1 });
+    await using kv = await connect(cluster.address, PATIENT);
+    const send = clientOf(kv);
+    await send(`MSET a 1 b 2 large ${"x".repeat(100_000)}`);
+    expect(await send("EXISTS a large none")).toBe(":2");
+    for (const line of ["MULTI", "GET a", "GET b"]) await send(line);
+    expect(await send("EXEC")).toBe("*2 $1 1 $1 2");
+    expect([await send("DEL a large none"), await send("MGET a b")]).toEqual([":2", "*2 $-1 $1 2"]);
   });
 
   test("is sent no retry that has a since, and the outcome stays unknown", async () => {

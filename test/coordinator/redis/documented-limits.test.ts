@@ -156,14 +156,14 @@ test("a transaction with WATCH writes at most 2.25 MiB", async () => {
   expect(itemsOf(await watched(256 * KIB - 4))).toEqual(["+OK"]);
 });
 
-test("a transaction with WATCH changes at most 128 keys, and so does MSETNX", async () => {
+test("a transaction with WATCH changes at most 512 keys, and so does MSETNX", async () => {
   const watched = (count: number) =>
     last(["WATCH", "k0"], ["MULTI"], ...names(count).map((key) => ["INCR", key]), ["EXEC"]);
   const pairs = (count: number) => names(count).flatMap((key) => [key, "0"]);
-  expect(await ask("MSETNX", ...pairs(129))).toEqual(TOO_LARGE);
-  expect(await ask("MSETNX", ...pairs(128))).toBe(":1");
-  expect(await watched(129)).toEqual(TOO_LARGE);
-  expect(itemsOf(await watched(128))).toEqual(times(128, ":1"));
+  expect(await ask("MSETNX", ...pairs(513))).toEqual(TOO_LARGE);
+  expect(await ask("MSETNX", ...pairs(512))).toBe(":1");
+  expect(await watched(513)).toEqual(TOO_LARGE);
+  expect(itemsOf(await watched(512))).toEqual(times(512, ":1"));
 });
 
 test("a request has at most 8 MiB, and MULTI queues 10,000 commands", async () => {
@@ -175,7 +175,7 @@ test("a request has at most 8 MiB, and MULTI queues 10,000 commands", async () =
 
 longTest("DBSIZE counts 10,000 keys exactly, and KEYS reads 50,000", async () => {
   const keys = names(50_000);
-  const fill = (first: number) => ask("MSET", ...keys.slice(first, first + 10_000).flatMap((key) => [key, "v"]));
+  const fill = (first: number) => last(...keys.slice(first, first + 10_000).map((key) => ["SET", key, "v"]));
   await fill(0);
   expect(await ask("DBSIZE")).toBe(":10000");
   for (let first = 10_000; first < keys.length; first += 10_000) await fill(first);

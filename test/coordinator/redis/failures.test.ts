@@ -30,7 +30,6 @@ function unstable(isAffected: (call: string, key: unknown) => boolean): {
 
 const UNCHANGED: unknown = expect.stringMatching(/^-(?:CLUSTERDOWN|TRYAGAIN) nothing was changed: /);
 const ABORTED: unknown = expect.stringMatching(/^-EXECABORT Transaction discarded because of: /);
-const PARTLY: unknown = expect.stringMatching(/^-UNKNOWN only 1 of 2 were done for sure: CLUSTERDOWN /);
 const [NO_QUORUM] = FAULTS;
 
 test.each([
@@ -106,29 +105,24 @@ describe("EXEC", () => {
   });
 });
 
-describe("a batch that is too large for one transaction", () => {
-  const many = Array.from({ length: 600 }, (_, index) => `k${index}`);
+describe("DEL", () => {
+  const many = Array.from({ length: 600 }, (_, index) => `k${index}`).join(" ");
 
-  test("ends at the first command that fails, and says what was done", async () => {
-    const { send, fails } = unstable((_call, key) => key === "k300");
-    fails.now = NO_QUORUM;
-    const sent = `MSET ${many.map((key) => `${key} 1`).join(" ")}`;
-    expect(await send(sent)).toEqual([
-      expect.stringMatching(/^-UNKNOWN only 511 of 600 were done for sure: CLUSTERDOWN /),
-    ]);
-    expect(await send("EXISTS k511 k512")).toEqual([":1"]);
-    await send("MULTI", ...many.map((key) => `INCR ${key}`));
-    expect(await send("EXEC")).toEqual([expect.stringMatching(/^-UNKNOWN only 511 of 600 /)]);
-  });
-});
-
-describe("a command of several steps has an unknown outcome if only the first one has worked", () => {
   test.each([
-    ["DEL a b", "delete", "b", PARTLY],
-    ["DEL b", "delete", "b", expect.stringMatching(/^-CLUSTERDOWN /)],
-  ])("%s", async (line, call, key, reply) => {
-    const { send, fails } = unstable((name, other) => name === call && other === key);
+    ["DEL a b", "commit", /^-CLUSTERDOWN /, ":2"],
+    ["DEL b", "delete", /^-CLUSTERDOWN /, ":2"],
+    [`DEL a b ${many}`, "delete", /^-UNKNOWN only 255 of 602 were done for sure: CLUSTERDOWN /, ":1"],
+  ])("has an unknown outcome only if it works in steps: case %#", async (line, call, reply, left) => {
+    const { send, fails } = unstable((name, key) => name === call && (key ?? "b") === "b");
+    await send("MSET a 1 b 1");
     fails.now = NO_QUORUM;
-    expect(await send("MSET a 1 b 1", line)).toEqual(["+OK", reply]);
+    expect(await send(line, "EXISTS a b")).toEqual([expect.stringMatching(reply), left]);
+  });
+
+  test("works in steps if a full disk has no room for its journals", async () => {
+    const { send, fails } = unstable((name) => name === "commit");
+    await send("MSET a 1 b 1");
+    fails.now = new KvError("DISK_FULL", "the disk is full");
+    expect(await send("DEL a b", "EXISTS a b")).toEqual([":2", ":0"]);
   });
 });

@@ -71,14 +71,14 @@ test.each<[string, (key: string) => string[][]]>([
   expect(isEmpty()).toBe(true);
 });
 
-test("a MULTI whose copies exceed 64 MiB stops making them, and runs as a batch", async () => {
+test("a MULTI whose copies exceed 64 MiB stops making them, and is refused", async () => {
   let commits = 0;
   const send = clientOf(memoryStore((call) => void (commits += Number(call === "commit"))));
   const keys = Array.from({ length: 70 }, (_, index) => `copy:${index}`);
   await send(`SET large ${"v".repeat(1_000_000)}`);
   for (const line of ["MULTI", ...keys.map((key) => `COPY large ${key}`)]) await send(line);
-  expect(await send("EXEC")).toBe(`*70${" :1".repeat(70)}`);
-  expect(commits).toBe(70);
+  expect(await send("EXEC")).toMatch(/^-TOO_LARGE .* Split the MULTI/);
+  expect(commits).toBe(0);
 });
 
 test("the oldest WATCH is evicted, and its transaction cannot commit", async () => {

@@ -39,8 +39,7 @@ export async function startRedis(): Promise<{ readonly port: number } & Disposab
   return { port, [Symbol.dispose]: () => void redis.kill() };
 }
 
-export async function startPort(): Promise<Omit<Servers, "realPort">> {
-  const cluster = await startCluster();
+async function portOf(cluster: TestCluster): Promise<{ server: RedisServer; port: number; kv: KvClient }> {
   const kv = await cluster.connect(PATIENT);
   const options = {
     host: "127.0.0.1",
@@ -52,11 +51,35 @@ export async function startPort(): Promise<Omit<Servers, "realPort">> {
     log: () => {},
   };
   const server = await RedisServer.start(options);
+  return { server, port: Number(server.address.split(":")[1]), kv };
+}
+
+export async function startPort(): Promise<Omit<Servers, "realPort">> {
+  const cluster = await startCluster();
+  const { server, port, kv } = await portOf(cluster);
   const stop = async (): Promise<void> => {
     await server.stop();
     await cluster.close();
   };
-  return { ourPort: Number(server.address.split(":")[1]), kv, cluster, stop };
+  return { ourPort: port, kv, cluster, stop };
+}
+
+export interface TwoPorts extends AsyncDisposable {
+  readonly ports: readonly [number, number];
+  /** The client that the first port uses. */
+  readonly kv: KvClient;
+  readonly cluster: TestCluster;
+}
+
+/** Each port has a client of its own, as in a deployment. */
+export async function startTwoPorts(): Promise<TwoPorts> {
+  const cluster = await startCluster({ nodes: 3 });
+  const [first, second] = [await portOf(cluster), await portOf(cluster)];
+  const stop = async (): Promise<void> => {
+    await Promise.all([first.server.stop(), second.server.stop()]);
+    await cluster.close();
+  };
+  return { ports: [first.port, second.port], kv: first.kv, cluster, [Symbol.asyncDispose]: stop };
 }
 
 export async function startServers(): Promise<Servers> {

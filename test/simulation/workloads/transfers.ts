@@ -1,5 +1,6 @@
 // Clients of the Redis port that move money between accounts, with MULTI and EXEC. Whatever fails,
-// the sum of all accounts stays 0, and no client reads another sum. In between, they run a payroll.
+// the sum of all accounts stays 0, and no client reads another sum, in a MULTI or with MGET. In
+// between, they run a payroll.
 import { createContext } from "../../../coordinator/redis/context.ts";
 import { isFailure, type Reply } from "../../../coordinator/redis/resp.ts";
 import { RedisSession } from "../../../coordinator/redis/session.ts";
@@ -30,10 +31,9 @@ export class Transfers implements Application {
     return async () => {
       if (chance(ofPayroll, PAYROLLS)) await this.#payroll.pay(kv, ofPayroll);
       const reads = chance(random, READS);
-      const replies = await this.#exec(
-        session,
-        reads ? ACCOUNTS.map((key) => ["GET", key]) : this.#drawTransfer(random),
-      );
+      const commands = reads ? ACCOUNTS.map((key) => ["GET", key]) : this.#drawTransfer(random);
+      const isMget = reads && chance(this.#world.stream(`mget ${number}`), 0.5);
+      const replies = await this.#send(session, isMget ? [["MGET", ...ACCOUNTS]] : [["MULTI"], ...commands, ["EXEC"]]);
       const isAnswered = Array.isArray(replies) && !replies.some(isFailure);
       if (reads && isAnswered) this.violation ??= wrongSumOf(replies);
     };
@@ -53,9 +53,10 @@ export class Transfers implements Application {
     ];
   }
 
-  async #exec(session: RedisSession, commands: readonly (readonly string[])[]): Promise<Reply> {
-    for (const command of [["MULTI"], ...commands]) await session.execute(command);
-    const reply = await session.execute(["EXEC"]);
+  /** @returns the last reply */
+  async #send(session: RedisSession, commands: readonly (readonly string[])[]): Promise<Reply> {
+    let reply: Reply = null;
+    for (const command of commands) reply = await session.execute(command);
     const asked = commands.map((words) => words.join(" ")).join(", ");
     const replied = JSON.stringify(reply, (_name, value: unknown) =>
       typeof value === "bigint" ? String(value) : value,

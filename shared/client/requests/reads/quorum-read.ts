@@ -141,8 +141,8 @@ class PendingRead {
    * @param time The cluster's time. Undefined if the node does not know it.
    */
   onValue(value: WireValue | null, version: string, expiresAt: number, time: number | undefined): void {
-    if (value === null) return;
-    const found = foundAt(value, version, expiresAt, time);
+    // As in a compact line, an absent key has the version of its tombstone (Q7).
+    const found = foundAt(value as WireValue, version, value === null ? 0 : expiresAt, time);
     if (found) this.#answer = found;
     else this.askLeader();
   }

@@ -7,16 +7,7 @@ import { databaseOf, prefixOf } from "../../../../coordinator/redis/keyspace/dat
 import { binaryOf } from "../../../../coordinator/redis/resp.ts";
 import type { Servers } from "../servers.ts";
 import { Connection, itemsOf, textOf, type Typed } from "./connection.ts";
-import {
-  isOvertaken,
-  isPartial,
-  isRefusal,
-  isValidKey,
-  judge,
-  nameOf,
-  type Request,
-  storedBytes,
-} from "./differences.ts";
+import { isOvertaken, isRefusal, isValidKey, judge, nameOf, type Request, storedBytes } from "./differences.ts";
 import { type Command, type Program, requestsOf } from "./program.ts";
 import { DATABASES, Speller } from "./words.ts";
 import { toArray } from "../../../support/to-array.ts";
@@ -135,7 +126,7 @@ class Run {
     for (const [at, request] of requests.entries()) {
       const [realReply = "", ourReply = ""] = [real[at], ours[at]];
       const name = nameOf(request.words);
-      if (isPartial(ourReply, usage) || (name === "watch" && refused[at] === true)) return false;
+      if (name === "watch" && refused[at] === true) return false;
       // WATCH does not notice a write that leaves a key as it was.
       if (name === "exec" && isNil(realReply) && !isNil(ourReply) && this.#isUnchanged(client)) return false;
       const isExcused = refused[at] === true || (at < requests.length - 1 && isOvertaken(request, realReply, ourReply));

@@ -60,7 +60,8 @@ export function storedBytes(words: readonly string[]): number {
   return padding + escaped.join(",").length;
 }
 
-const SEVERAL_KEYS = /^(?:exec|eval.*|msetnx|rename.*|copy|.*store|.*move|.*poplpush|b.*pop.*|sinter|sunion|sdiff)$/;
+const SEVERAL_KEYS =
+  /^(?:exec|eval.*|mset|msetnx|rename.*|copy|.*store|.*move|.*poplpush|b.*pop.*|sinter|sunion|sdiff)$/;
 
 /**
  * Whether the port has refused a request at one of its limits, and the program can have reached
@@ -73,13 +74,8 @@ export function isRefusal({ words }: Request, reply: Typed, { keys, bytes }: Usa
     return false;
   if (!SEVERAL_KEYS.test(nameOf(words))) return bytes > limits.VALUE_BYTES_MAX_DEFAULT;
   // A value can have been copied to each of the common keys.
-  return keys.size > 128 || 3 * bytes > limits.ATOMIC_BYTES_MAX;
-}
-
-/** Whether a large MSET or EXEC ran as a batch, and was refused halfway. */
-export function isPartial(reply: Typed, { keys, bytes }: Usage): boolean {
-  const isRefused = typeof reply === "string" && /^-UNKNOWN only .*(?:TOO_LARGE|BAD_REQUEST|NOPERM)/.test(reply);
-  return isRefused && (keys.size > 128 || 3 * bytes > limits.ATOMIC_BYTES_MAX);
+  const keysMax = /^e(?:val|xec)/.test(nameOf(words)) ? limits.ATOMIC_BATCH_KEYS : limits.ATOMIC_KEYS_MAX; // EXEC may have a script
+  return keys.size > keysMax || 3 * bytes > limits.ATOMIC_BYTES_MAX;
 }
 
 /** INCR reads a key again to learn why it failed. A later request of its pipeline may change it. */

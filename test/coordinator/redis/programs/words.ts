@@ -92,8 +92,8 @@ export const key = weighted(
   [1, one(...INVALID_KEYS.map((name) => ({ key: name })))],
 );
 
-/** Near the keys of a transaction, of a batch, and that a transaction can read. */
-const keyCount = weighted([8, near(128)], [2, near(256)], [1, near(1_000)]);
+/** Near the keys that a script can change, those of a batch, and the limits of a transaction. */
+const keyCount = weighted([8, near(128)], [2, near(256)], [1, near(512)], [1, near(1_000)]);
 export const keys = weighted([60, some(key)], [1, keyCount.map((times) => [{ times, each: [{ key: "k#" }] }])]);
 
 const INTEGERS = ["2147483648", "4294967296", "9007199254740993", "9223372036854775807", "-9223372036854775808"];

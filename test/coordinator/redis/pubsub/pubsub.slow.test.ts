@@ -160,20 +160,11 @@ describe("transactions and scripts", () => {
         /^-ERR Write commands/,
         /^-TOO_LARGE/,
         /^-TOO_LARGE/,
-        /^-UNKNOWN only/,
+        /^-TOO_LARGE/,
       ].map(failure),
     );
     await listener.settle();
     expect([listener.payloads, await first.kv.get("unchanged")]).toEqual([[], null]);
-  });
-
-  test("a MULTI that is too large to be atomic publishes after its last write", async () => {
-    const [listener, writer] = [await subscriber(second, "batch"), await first.open()];
-    const writes = numbers(600).map((number) => `SET batch:${number} 1`);
-    const replies = writer.ask("MULTI", "PUBLISH batch m", ...writes, "EXEC");
-    await listener.until(() => listener.payloads.length > 0);
-    expect(await second.kv.get("batch:599")).not.toBeNull();
-    expect((await replies).at(-1)).toEqual([0, ...writes.map(() => "+OK")]);
   });
 });
 
