@@ -47,7 +47,7 @@ export class Connection {
 }
 
 /** Undefined if the reply is incomplete. */
-function replyAt(input: string, at: number): { readonly reply: Typed; readonly end: number } | undefined {
+export function replyAt(input: string, at: number): { readonly reply: Typed; readonly end: number } | undefined {
   const lineEnd = input.indexOf("\r\n", at);
   if (lineEnd < 0) return undefined;
   const line = input.slice(at, lineEnd);
