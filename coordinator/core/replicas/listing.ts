@@ -65,7 +65,9 @@ type Filter = Pick<DataOpOf<"list">, "since" | "expiredBy" | "prefix" | "values"
 export class Listing<C extends Compared> {
   readonly #filter: Filter;
   readonly #valuesOf: NodeId | undefined;
-  readonly #slots: ReadonlyMap<number, C>;
+  readonly #slots: readonly C[];
+  /** Only built if the slots are not consecutive. Those of a scan are, and it has thousands. */
+  #byNumber: ReadonlyMap<number, C> | undefined;
   readonly #keys = new Map<string, ComparedKey<C>>();
   #rest: readonly Rest<C>[];
   #isLasting = true;
@@ -79,7 +81,7 @@ export class Listing<C extends Compared> {
   constructor(slots: readonly C[], filter: Filter = {}, from?: Position, valuesOf?: NodeId) {
     this.#filter = filter;
     this.#valuesOf = valuesOf;
-    this.#slots = new Map(slots.map((each) => [each.slot.slot, each]));
+    this.#slots = slots;
     const byMember = new Map<NodeId, C[]>();
     for (const each of slots) {
       for (const member of each.members) {
@@ -143,9 +145,16 @@ export class Listing<C extends Compared> {
     return [{ member, slots: slots.slice(first), after: next }];
   }
 
+  #compared(slot: number): C | undefined {
+    const guess = this.#slots[slot - (this.#slots[0]?.slot.slot ?? 0)];
+    if (guess?.slot.slot === slot) return guess;
+    this.#byNumber ??= new Map(this.#slots.map((each) => [each.slot.slot, each]));
+    return this.#byNumber.get(slot);
+  }
+
   #record(member: NodeId, row: ListedRow, size: number | undefined): void {
     const [slot, key] = row;
-    const compared = this.#slots.get(slot);
+    const compared = this.#compared(slot);
     if (!compared) return;
     const known = this.#keys.get(key) ?? { key, compared, rows: compared.members.map(() => undefined), sizes: [] };
     const place = compared.members.indexOf(member);

@@ -2,13 +2,13 @@
 //
 // This fast path is synchronous, and reports no errors. It stops before a slot or key that needs a
 // wait or an error message, and an ordinary listing (list-window.ts) continues from there.
-import { SLOTS } from "../../../shared/limits.ts";
+import { SEARCHED_SLOTS_MAX, SLOTS } from "../../../shared/limits.ts";
 import { isJournal } from "../../../shared/model/journal.ts";
 import { endOfPrefix, nextKey } from "../../../shared/model/record.ts";
 import type { OwnEntry, OwnNode, OwnRange } from "../alone.ts";
 import type { Position } from "../replicas/listing.ts";
 import { isExpired } from "../sequencer/apply-update.ts";
-import { isIn, type Lister, SEARCHED_SLOTS_MAX, type WindowRequest } from "./list-window.ts";
+import { isIn, type Lister, type WindowRequest } from "./list-window.ts";
 
 /** Few, because the node reads their values, which may be large. */
 const KEYS_AT_ONCE = 32;
@@ -34,13 +34,15 @@ export function ownWindow(
   if (from.key !== undefined && !isListed(from.key)) return { upTo: from };
   const end = range ? from.slot + 1 : SLOTS;
   const time = leader.epoch.time();
-  let [upTo, missing, passed, bytes] = [from, limit, 0, 0];
+  let [upTo, missing, searches, passed, bytes] = [from, limit, 0, 0, 0];
   while (upTo.slot < end && missing > 0) {
     const { slot, key } = upTo;
-    if (slot - from.slot >= SEARCHED_SLOTS_MAX || passed >= PASSED_KEYS_MAX || bytes >= VISITED_BYTES_MAX)
+    if (searches >= SEARCHED_SLOTS_MAX || passed >= PASSED_KEYS_MAX || bytes >= VISITED_BYTES_MAX)
       return { upTo, isPaused: true };
     if (!hasAllCommits(leader, slot, isListed)) break;
-    if (!range && !node.mayHold(slot, whole)) {
+    const isRuledOut = !range && !node.mayHoldPrefix(slot, prefix);
+    if (!isRuledOut) searches++;
+    if (isRuledOut || (!range && !node.mayHold(slot, whole))) {
       upTo = { slot: slot + 1 };
       continue;
     }

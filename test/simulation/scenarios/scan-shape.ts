@@ -1,7 +1,9 @@
 // The shapes for scans and direct reads. The others are in shapes.ts.
 import { constantId } from "../mutants/thresholds.ts";
-import { between, pick, type Random } from "../world/random.ts";
-import { quiet, type Scenario } from "./scenario.ts";
+import { between, chance, pick, type Random } from "../world/random.ts";
+import { rotting } from "./damage-shape.ts";
+import { embedded } from "./embedded-shape.ts";
+import { anyScenario, quiet, type Scenario, withCollection } from "./scenario.ts";
 
 /** A key that is listed with a tombstone often has a value when it is read (C12). */
 export function flickering(random: Random): Scenario {
@@ -17,6 +19,17 @@ export function flickering(random: Random): Scenario {
     faultEveryMs: pick(random, [200, 1_000]),
     delayMsMax: pick(random, [3, 20]),
   };
+}
+
+/** Many keys with separators, so slots get keys with new stems after they have a filter (N15). */
+export function separated(random: Random): Scenario {
+  const base = pick(random, [anyScenario, anyScenario, rotting])(random);
+  const rests = [":name", "/語-😀", ":orders~1", ""];
+  const added = Array.from({ length: 24 }, (_, number) => `user:${number >> 1}${pick(random, rests)}.${number}`);
+  const clients = { ...base.clients, keys: [...base.clients.keys, ...added], pauseMsMax: pick(random, [100, 500]) };
+  const plain = { ...base, clients, scanned: "user:" };
+  const scenario = chance(random, 0.4) ? withCollection(random, plain) : plain;
+  return chance(random, 0.25) ? embedded(random, scenario) : scenario;
 }
 
 /**

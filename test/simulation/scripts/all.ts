@@ -22,6 +22,7 @@ import { LEADER_SCRIPTS } from "./leader.ts";
 import { LISTING_SCRIPTS } from "./listings.ts";
 import { MOVE_SCRIPTS } from "./moves.ts";
 import { NARROW_LINK_SCRIPTS } from "./narrow-links.ts";
+import { PREFIX_FILTER_SCRIPTS } from "./prefix-filters.ts";
 import { PUBSUB_SCRIPTS } from "./pubsub.ts";
 import { PURGE_SCRIPTS } from "./purges.ts";
 import { RANGE_SCRIPTS } from "./ranges.ts";
@@ -58,6 +59,7 @@ export const SCRIPTS: Scripts = {
   ...RECEIPT_SCRIPTS,
   ...STREAM_SCRIPTS,
   ...SCAN_SCRIPTS,
+  ...PREFIX_FILTER_SCRIPTS,
   ...COUNT_SCRIPTS,
   ...DIRECT_READ_SCRIPTS,
   ...EXPIRY_SCRIPTS,

@@ -52,7 +52,8 @@ const BEHIND_A_FAILING_SLOT: Script = {
     cluster.drop((passing) => {
       isListed ||= passing.from === A && JSON.stringify(passing.message).includes(`${prefix}00099`);
       if (isListed || !step("list")(passing) || expirySweep(passing)) return false;
-      const [first] = opsIn(passing.message).find(({ op }) => op === "list")!["slots"] as number[];
+      const { slots, runs } = opsIn(passing.message).find(({ op }) => op === "list")!;
+      const [first] = (slots ?? runs) as number[];
       return first === 0 || (first === 1 && ++pages % 2 === 0);
     });
     return backUp(cluster);

@@ -65,9 +65,11 @@ export class Scanner {
 
   #scanUnsorted(): void {
     const random = this.#random;
-    const reads = this.#keys.map((key) => ({ key, end: this.#begin(key, this.#number) }));
+    const prefix = this.#unsortedPrefix();
+    const keys = this.#keys.filter((key) => key.startsWith(prefix));
+    const reads = keys.map((key) => ({ key, end: this.#begin(key, this.#number) }));
     const options = {
-      prefix: this.#prefix.replace(/~$/, ""),
+      prefix,
       values: chance(random, 0.5),
       limit: between(random, 1, this.#keys.length),
       timeoutMs: pick(random, TIMEOUTS_MS),
@@ -78,6 +80,15 @@ export class Scanner {
         if (found && (options.values || !found.has(key))) end(readingOf(found.get(key)));
       this.start();
     });
+  }
+
+  /** The scanner's own prefix, or a longer beginning of one key, with any of its stems (N15). */
+  #unsortedPrefix(): string {
+    const own = this.#prefix.replace(/~$/, "");
+    if (own !== this.#prefix || chance(this.#random, 0.4)) return own;
+    const [partitionKey = ""] = (pick(this.#random, this.#keys) ?? own).split("~");
+    const characters = Array.from(partitionKey.slice(own.length));
+    return own + characters.slice(0, between(this.#random, 0, characters.length)).join("");
   }
 
   /** @param left The keys that the scan has not come to, in its order. */

@@ -122,6 +122,9 @@ function readAll(engine: Engine, registers: readonly Register[]): { failed: Regi
       )
     )
       failedListings++;
+    // N15: the first calls build a filter. It hides neither a key nor the error of a listing.
+    const prefixes = [...entries.map(({ key }) => key), ...(listed === "damaged" ? ["absent:"] : [])];
+    expect([...prefixes, ...prefixes].filter((prefix) => !engine.mayHoldPrefix(slot, prefix))).toEqual([]);
     const expired = orDamaged(() => engine.expired(slot, 2 ** 41, 1_000));
     const isExpired = (key: string): boolean =>
       entries.some((entry) => entry.key === key && entry.record.expiresAt > 0 && entry.record.expiresAt <= 2 ** 41);
