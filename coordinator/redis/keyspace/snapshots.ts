@@ -39,7 +39,7 @@ const PARTIAL_ANSWERS_MAX = 3;
  */
 const REQUEST_KEYS_MIN = 32;
 
-/** A version holds for one key only, so it is enough to follow the client's earlier calls. */
+/** The first read has followed the client's earlier calls, so the second needs no place among them. */
 const OUT_OF_ORDER = { isReserved: true } as const;
 
 export class Snapshots {

@@ -502,10 +502,9 @@ describe("a pipeline", () => {
 
   test("can have 5,000 keys in one request", async () => {
     const keys = Array.from({ length: 5_000 }, (_, index) => `many:${index}`);
-    const input = request("MSET", ...keys.flatMap((key) => [key, key])) + request("MGET", ...keys);
-    const [ok, values] = await talk(port, input + request("DEL", ...keys));
-    expect(ok).toBe("+OK");
-    expect(values).toEqual(keys);
+    const input = keys.map((key) => request("SET", key, key)).join("") + request("MGET", ...keys);
+    const replies = await talk(port, input + request("DEL", ...keys));
+    expect(replies.slice(-2)).toEqual([keys, keys.length]);
   });
 
   test("leaves out the replies that the client does not want", async () => {
