@@ -12,9 +12,13 @@ import path from "node:path";
 const FORMS = { esm: { module: "esnext", type: "module" }, cjs: { module: "commonjs", type: "commonjs" } };
 /** The build has checked the types already. */
 const OPTIONS = (
-  "--ignoreConfig --noCheck --declaration --stripInternal --rewriteRelativeImportExtensions --rootDir shared " +
+  "--ignoreConfig --noCheck --stripInternal --rewriteRelativeImportExtensions --rootDir shared " +
   "--target es2023 --lib es2023 --types node --moduleResolution bundler"
 ).split(" ");
+/** Editors show the comments of the types. Those of the code would be a fifth of it. */
+const PARTS = [["--removeComments"], ["--declaration", "--emitDeclarationOnly"]];
+const DOC_COMMENT = /^ *\/\*\*[^]*?\*\//gm;
+const RELATIVE_IMPORT = /"(\.\.?\/[^"]+)\.[jt]s"/g;
 const README = `# holdfast-client
 
 The client library of Holdfast, a distributed key-value store, without the store itself:
@@ -46,9 +50,11 @@ export async function buildClientPackage(root, compile) {
   const entries = required.filter(({ needsStore }) => !needsStore);
   rmSync(folder, { recursive: true, force: true });
   for (const [form, { module, type }] of Object.entries(FORMS)) {
-    const sources = (form === "cjs" ? required : entries).map((entry) => `shared/${entry.module}.ts`);
+    const modules = (form === "cjs" ? required : entries).map((entry) => entry.module);
+    const sources = modules.map((name) => `shared/${name}.ts`);
     const output = ["--module", module, "--outDir", `dist/client/${form}`];
-    if (!(await compile([...OPTIONS, ...output, ...sources]))) return false;
+    for (const part of PARTS) if (!(await compile([...OPTIONS, ...part, ...output, ...sources]))) return false;
+    removeUnusedTypes(path.join(folder, form), modules);
     writeJson(path.join(folder, form, "package.json"), { type });
   }
   makeComparable(path.join(folder, "cjs"));
@@ -84,6 +90,22 @@ function clientManifest({ version, license, engines, peerDependencies, peerDepen
     typesVersions: { "*": Object.fromEntries(types) },
     exports: { ...Object.fromEntries(exports), "./package.json": "./package.json" },
   };
+}
+
+/**
+ * Removes the declarations that those of the entries do not lead to. `exports` hides them anyway.
+ * @param {string} folder
+ * @param {string[]} entries Without their extension.
+ */
+function removeUnusedTypes(folder, entries) {
+  const used = new Set(entries.map((entry) => path.join(folder, `${entry}.d.ts`)));
+  for (const file of used) {
+    const code = readFileSync(file, "utf8").replaceAll(DOC_COMMENT, "");
+    for (const [, imported] of code.matchAll(RELATIVE_IMPORT))
+      used.add(path.join(path.dirname(file), `${imported}.d.ts`));
+  }
+  for (const name of readdirSync(folder, { recursive: true, encoding: "utf8" }))
+    if (name.endsWith(".d.ts") && !used.has(path.join(folder, name))) rmSync(path.join(folder, name));
 }
 
 /**

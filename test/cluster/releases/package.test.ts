@@ -134,6 +134,20 @@ test("it has at most 14 MB unpacked", () => {
   expect(bytes).toBeLessThanOrEqual(14_000_000);
 });
 
+test("its CommonJS has only the types that an entry needs, and only those have comments", () => {
+  const folder = path.join(installed, "dist/client/cjs");
+  const targets = Object.values(manifest().exports) as { readonly require?: { readonly default: string } }[];
+  const entries = targets.flatMap(({ require }) => require?.default.replace(/\.js$/, ".d.ts") ?? []);
+  const listed = compile(
+    entries.map((entry) => path.join(installed, entry)),
+    ["--module", "nodenext", "--listFilesOnly"],
+  );
+  const types = readdirSync(folder, { recursive: true, encoding: "utf8" }).filter((file) => file.endsWith(".d.ts"));
+  expect(types.filter((file) => !listed.includes(path.join("cjs", file)))).toEqual([]);
+  expect(readFileSync(path.join(folder, "client/kv-client.d.ts"), "utf8")).toContain("@example");
+  expect(readFileSync(path.join(folder, "client/kv-client.js"), "utf8")).not.toContain("@example");
+});
+
 test.each(["holdfast", "holdfast-client"])("every link and picture in %s leads somewhere", (name) => {
   const root = path.join(project, "node_modules", name);
   const pages = readPages(root);
