@@ -85,12 +85,12 @@ export function fingerprint(root, target) {
 
 /** @param {string} root @param {string[]} files */
 function timesOf(root, files) {
-  const hash = createHash("sha256");
-  for (const file of files) {
-    const stat = statSync(path.join(root, file), { throwIfNoEntry: false });
-    hash.update(`${file}\0${stat?.size}\0${stat?.mtimeMs}\n`);
-  }
-  return hash.digest("hex");
+  const lines = files.map((file) => {
+    // Every command of a clone runs this, and `path.join` is slow for so many files.
+    const stat = statSync(root + path.sep + file, { throwIfNoEntry: false });
+    return `${file}\0${stat?.size}\0${stat?.mtimeMs}\n`;
+  });
+  return createHash("sha256").update(lines.join("")).digest("hex");
 }
 
 /** @param {string} root @param {string[]} files */
