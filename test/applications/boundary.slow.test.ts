@@ -150,7 +150,18 @@ describe("at a coordinator", () => {
     for (const op of OPEN)
       expect(Object.keys(SPECS[op].fields), op).toEqual(expect.arrayContaining([...SPECS[op].app!]));
     expect(OPEN.filter((op) => ["topology", "application", "peer"].includes(SPECS[op].kind))).toEqual([]);
-    const views = ["status", "nodes", "stats", "metrics", "slowlog", "clients", "apps", "exportapps", "ops"];
+    const views = [
+      "status",
+      "nodes",
+      "stats",
+      "keycount",
+      "metrics",
+      "slowlog",
+      "clients",
+      "apps",
+      "exportapps",
+      "ops",
+    ];
     expect(OPEN.filter((op) => views.includes(op))).toEqual([]);
   });
 

@@ -8,7 +8,7 @@ import type { Answer } from "../replicas/link.ts";
 import type { Epoch } from "../epoch.ts";
 
 /** A node under full load may need some hundred ms to answer. */
-const STATS_TIMEOUT_MS = 1_000;
+export const STATS_TIMEOUT_MS = 1_000;
 
 /** What one replica of a slot holds. `bytes` includes keys and versions. */
 export interface SlotSize {

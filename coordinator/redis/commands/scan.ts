@@ -8,7 +8,7 @@ import { monotonicMs } from "../../../shared/process/clock.ts";
 import { parseChoice, type Args } from "../arguments.ts";
 import { scanOptions } from "./collections.ts";
 import { CLIENT_DATA_COMMANDS } from "./dispatch.ts";
-import { countKeys, databaseOf, pageOf, pagesOf, prefixOf, slotIn } from "../keyspace/databases.ts";
+import { countByTotals, countKeys, databaseOf, pageOf, pagesOf, prefixOf, slotIn } from "../keyspace/databases.ts";
 import { compileGlob } from "../glob.ts";
 import { failedRead, firstFatal, inBatches, OK } from "../replies.ts";
 import { argsBytes, binaryOf, RedisError, type Reply, textOf } from "../resp.ts";
@@ -104,7 +104,8 @@ async function keys([pattern = ""]: Args, { port, database }: RedisSession, rese
 }
 
 async function dbsize(_args: Args, { port, database }: RedisSession): Promise<Reply> {
-  return (await countKeys(port.kv, { prefix: prefixOf(database) })).get(database) ?? 0;
+  const total = database === 0 ? await countByTotals(port.kv) : undefined;
+  return total ?? (await countKeys(port.kv, { prefix: prefixOf(database) })).get(database) ?? 0;
 }
 
 async function flushdb(args: Args, session: RedisSession, tx?: RedisTransaction): Promise<Reply> {

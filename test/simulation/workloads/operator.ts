@@ -7,7 +7,9 @@ import type { World } from "../world/world.ts";
 /** In the other runs, no `repair` or `verify` can hide what the background work misses. */
 const SHARE_OF_RUNS = 0.25;
 const PAUSE_MS_MAX = 400;
-const VIEWS = "status nodes ring stats metrics slowlog usage appstats hotkeys ops apps exportapps reach".split(" ");
+const VIEWS = "status nodes ring stats keycount metrics slowlog usage appstats hotkeys ops apps exportapps reach".split(
+  " ",
+);
 
 export class Operator {
   readonly #world: World;

@@ -1,5 +1,6 @@
-// The numbers of keys that `stats` and `plan` show. Storage nodes always know them.
+// The numbers of keys that `stats`, `keycount` and `plan` show. Storage nodes always know them.
 import { expect, test } from "vitest";
+import { PAGE_KEYS_MAX } from "../../../../shared/limits.ts";
 import { World } from "../../../simulation/world/world.ts";
 import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
@@ -54,4 +55,46 @@ test("keys that were deleted while a node was down are not counted when it is ba
     expect(stats).toMatchObject({ distinctKeys: KEYS / 2 });
     return stats["totalKeys"] === (3 * KEYS) / 2 && stats["notes"] === undefined;
   });
+});
+
+/** Waits until the leader has compared the replicas. */
+function keyCount(world: World): unknown {
+  world.runUntil(() => world.ask({ op: "keycount" })["keys"] !== null);
+  return world.ask({ op: "keycount" })["keys"];
+}
+
+test("keycount leaves out expired keys before they are deleted, unless they are too many to count", () => {
+  const world = cluster(74);
+  expect(keyCount(world)).toBe(KEYS);
+  world.network.intercept = ({ message }) =>
+    message["op"] !== "stats" && JSON.stringify(message).includes("expiredBy") ? "lost" : undefined;
+  const putExpired = (prefix: string, count: number): void => {
+    for (let index = 0; index < count; index++) world.ask({ op: "put", key: prefix + index, value: "v", ttlMs: 50 });
+    world.runFor(100);
+  };
+  putExpired("few ", 10);
+  expect(world.ask({ op: "stats" })).toMatchObject({ distinctKeys: KEYS + 10 });
+  expect(keyCount(world)).toBe(KEYS);
+  putExpired("many ", PAGE_KEYS_MAX);
+  expect(world.ask({ op: "keycount" })).toMatchObject({ keys: null });
+});
+
+test("keycount is right or has no number, while a node catches up and while slots move", () => {
+  const world = cluster(75);
+  const isRightOrNull = (): boolean => {
+    const { keys } = world.ask({ op: "keycount" });
+    expect([KEYS / 2, null]).toContain(keys);
+    return keys !== null;
+  };
+  world.crashNode("127.0.0.1:5003");
+  for (let index = 0; index < KEYS / 2; index++) world.ask({ op: "delete", key: `key ${index}` });
+  expect(isRightOrNull()).toBe(false);
+  world.startNode("127.0.0.1:5003");
+  world.runUntil(isRightOrNull);
+
+  world.addNode("127.0.0.1:5004");
+  let hasMoved = false;
+  world.request({ op: "addnode", node: "D", address: "127.0.0.1:5004" }, () => (hasMoved = true));
+  world.runUntil(() => isRightOrNull() && hasMoved);
+  expect(keyCount(world)).toBe(KEYS / 2);
 });
