@@ -1,6 +1,7 @@
 // Updates of a key with a large value.
 import { expect, test } from "vitest";
 import { LINK_UNANSWERED_BYTES_MAX, VALUE_BYTES_MAX_CEILING } from "../../../../shared/limits.ts";
+import { Encoded } from "../../../../shared/model/record.ts";
 import { at, DEADLINE_MS, KeyBench } from "./key-bench.ts";
 
 test("an update reads a large value from one replica, once a quorum has reported the same version", () => {
@@ -14,6 +15,17 @@ test("an update reads a large value from one replica, once a quorum has reported
   bench.settle();
   expect(bench.outcomes[id]).toBe("3.1");
   expect(bench.held["A"]).toMatchObject({ value: "before!" });
+});
+
+test.each([
+  [{ op: "put", value: "decoded", ifPresent: true }, "as it has arrived"],
+  [{ op: "append", value: "!" }, "before!"],
+] as const)("%j with a large value writes %j", (update, written) => {
+  const bench = new KeyBench();
+  const encoded = new Encoded({ pieces: [], isText: true, valueBytes: 20_000, decode: () => "as it has arrived" });
+  bench.update(update, { encoded });
+  bench.answerReads();
+  expect(bench.writing).toContain(`A 3.1=${written}`);
 });
 
 test("an update fails if no replica sends the large value in time", () => {
