@@ -177,9 +177,9 @@ const LOCATED_MIN = 4;
 /** Finding and checking a large value costs this fraction of sending it. */
 const LEFT_OUT_SHARE = 1 / 16;
 
-/** A refusal that carries a record's metadata without its value. */
+/** A refusal that carries a record's metadata without its value (Q8). */
 function leftOut(result: OpResult): OpResult {
-  const { status: _status, value: _value, operation: _operation, ...found } = result as ReadResult;
+  const { status: _status, value: _value, ...found } = result as ReadResult;
   return refuse("TOO_LARGE", "the value is larger than valueBytesMax", { found });
 }
 

@@ -6,6 +6,7 @@ import { KvError } from "../../../errors.ts";
 import type { ReadResult } from "../../../protocol/node-messages.ts";
 import { format, isZero, originOf, RawValue, type WireValue } from "../../../model/record.ts";
 import type { CallOptions } from "../../connection/calls.ts";
+import type { KnownText } from "./known-text.ts";
 import type { SlotMap } from "./slot-map.ts";
 import type { Member, NodeSessions } from "../../connection/node-sessions.ts";
 import { lifetimeAt } from "../../../model/cluster-time.ts";
@@ -43,8 +44,14 @@ export class LargeReads {
    * leader.
    * @param version A version's value is immutable, so any replica that has it will do. Undefined:
    * accept what the first replica has (level `one`).
+   * @param known Learns which write has stored it, if it is the value.
    */
-  async read(key: string, version: string | undefined, deadline: Deadline): Promise<FoundValue | null | undefined> {
+  async read(
+    key: string,
+    version: string | undefined,
+    deadline: Deadline,
+    known?: KnownText,
+  ): Promise<FoundValue | null | undefined> {
     const holders = this.#table.of(this.#table.slotOf(key));
     if (holders === undefined) return undefined;
     const { members } = holders;
@@ -58,6 +65,7 @@ export class LargeReads {
       const [value, foundVersion] = [valueIn(found), format(originOf(found))];
       if (version === undefined && value === null) return null;
       if (value === null || (version ?? foundVersion) !== foundVersion) continue;
+      known?.fetched(value, { key, version: foundVersion, operation: found.operation });
       return { value, version: foundVersion, ...lifetimeIn(found) };
     }
     this.#table.refresh();

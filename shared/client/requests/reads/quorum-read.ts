@@ -32,8 +32,8 @@ export type Found = Omit<GetAnswer, "id">;
 export interface QuorumReader {
   readonly deadlineAtMs: number;
   found(answer: Found | null): void;
-  /** The value is large: it has to be read by its version. */
-  foundLarge(answer: Found): void;
+  /** The value is large: it has to be read by its version. @param operation See `StoredWrite` */
+  foundLarge(answer: Found, operation: string | undefined): void;
   askLeader(): void;
 }
 
@@ -129,6 +129,8 @@ class PendingRead {
   #number = 0;
   #answer: Found | null = null;
   #isLarge = false;
+  /** Of a large value. */
+  #operation: string | undefined;
   #isOver = false;
 
   constructor(reader: QuorumReader, needed: number) {
@@ -155,13 +157,14 @@ class PendingRead {
     this.#number = number;
     if (--this.#missing > 0) return;
     this.#isOver = true;
-    if (this.#isLarge && this.#answer !== null) this.#reader.foundLarge(this.#answer);
+    if (this.#isLarge && this.#answer !== null) this.#reader.foundLarge(this.#answer, this.#operation);
     else this.#reader.found(this.#answer);
   }
 
   /** `onValue` and `onVersion` for a large value that the node omitted. */
-  onLargeValue({ version, expiresAt, origin }: ReadResult, time: number | undefined): void {
+  onLargeValue({ version, expiresAt, origin, operation }: ReadResult, time: number | undefined): void {
     this.#isLarge = true;
+    this.#operation = operation;
     this.onValue("", format(origin ?? version), expiresAt, time);
     this.onVersion(version[0], version[1]);
   }

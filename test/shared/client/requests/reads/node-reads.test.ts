@@ -2,6 +2,7 @@
 import { afterEach, expect, test, vi } from "vitest";
 import { tableText } from "../../../../../shared/model/cluster-state.ts";
 import { connect, type KvClient } from "../../../../../shared/client/client.ts";
+import { knowing, KnownText } from "../../../../../shared/client/requests/reads/known-text.ts";
 import { CLUSTER, FakeServer, type Script } from "../../fake-server.ts";
 import { followFakeTime } from "../../../../support/fake-time.ts";
 import { until } from "../../../../support/polling.ts";
@@ -186,4 +187,53 @@ test("a large value comes from a node that still has the version of the quorum, 
   expect(await textOf(kv, "one")).toBe("newer"); // any version will do
   await Promise.all([a.stop(), b.stop()]);
   expect(await textOf(kv, "quorum")).toBe("from the leader");
+});
+
+/** A node with a large value at version 3.1, whose two kinds of answers can be of different writes. */
+async function nodeWithWrite(write: { value: string; listed: string; fetched: string }) {
+  const a = await node("A", ({ message, answer }) => {
+    const found = { version: [3, 1], expiresAt: 0, operation: write.listed };
+    const count = ((message["reads"] as unknown[] | undefined)?.length ?? 0) / 5;
+    const results = Array.from({ length: count }, () => ({ status: "error", code: "TOO_LARGE", message: "", found }));
+    answer(message.op === "reads" ? { results } : { value: write.value, version: [3, 1], operation: write.fetched });
+  });
+  const { kv } = await leaderOf([a]);
+  const known = new KnownText("first");
+  const get = async (): Promise<string | undefined> => (await kv.get("apple", knowing({}, known)))?.text();
+  await until("the text is fetched", async () => (await get()) === "first");
+  return { get, fetches: (): number => a.of("read").length };
+}
+
+test("Q8: a known text is not fetched again, until another write has its version", async () => {
+  const write = { value: "first", listed: "one#1", fetched: "one#1" };
+  const { get, fetches } = await nodeWithWrite(write);
+  const before = fetches();
+  await until("the node answers", async () => (await get()) === "first");
+  expect(fetches()).toBe(before);
+  Object.assign(write, { value: "second", listed: "two#1", fetched: "two#1" });
+  expect(await get()).not.toBe("first");
+});
+
+test("Q8: a text belongs to the write that came with it, and not to the one that the quorum named before", async () => {
+  const write = { value: "first", listed: "two#1", fetched: "one#1" };
+  const { get } = await nodeWithWrite(write);
+  Object.assign(write, { value: "second", fetched: "two#1" });
+  expect(await get()).not.toBe("first");
+});
+
+test("callers that know the text get it one after the other, so their memory does not add up", async () => {
+  const { get } = await nodeWithWrite({ value: "first", listed: "one#1", fetched: "one#1" });
+  let working = 0;
+  const work = async (): Promise<number | undefined> => {
+    if ((await get()) !== "first") return undefined; // the node was slow
+    const concurrent = ++working;
+    await Promise.resolve();
+    working--;
+    return concurrent;
+  };
+  const counts = await until("the node answers", async () => {
+    const all = await Promise.all([work(), work(), work()]);
+    return all.includes(undefined) ? undefined : all;
+  });
+  expect(counts).toEqual([1, 1, 1]);
 });
