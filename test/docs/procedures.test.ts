@@ -21,10 +21,25 @@ async function startServer(terminal: Terminal, command = "false"): Promise<Runni
   return server;
 }
 
+/** In the order of the page. */
+const FAILURE_COMMANDS = [
+  "replace",
+  "recover",
+  "giveUpB",
+  "giveUpC",
+  "keptNode",
+  "keptCoordinator",
+  "acceptOldData",
+  "verify",
+  "verifyFolder",
+  "salvage",
+  "compact",
+  "patient",
+];
+
 function failureCommands(terminal: Terminal): Readonly<Record<string, string | undefined>> {
-  const [replace, recover, giveUpB, giveUpC, acceptOldData, verify, verifyFolder, salvage, compact, patient] =
-    terminal.commandsOf("docs/failures.md", 10);
-  return { replace, recover, giveUpB, giveUpC, acceptOldData, verify, verifyFolder, salvage, compact, patient };
+  const commands = terminal.commandsOf("docs/failures.md", FAILURE_COMMANDS.length);
+  return Object.fromEntries(FAILURE_COMMANDS.map((name, index) => [name, commands[index]]));
 }
 
 // Each test continues with the cluster that the one before has left.
@@ -134,6 +149,20 @@ describe("one cluster", () => {
     await terminal.shell(`rm -r ${directory}; mv snapshot ${directory}`);
     await start("A", acceptOldData);
     await soon(expectApple);
+  });
+
+  test("failures.md: the files of a node that was given up can be read", async () => {
+    await stop("leader");
+    await stop("A");
+    await using elsewhere = await Terminal.open();
+    const { keptNode, keptCoordinator, recover } = failureCommands(elsewhere);
+    const filesOfB = path.join(terminal.folder, terminal.withOwnPorts("data/node-5005"));
+    await elsewhere.shell(`cp -a "${filesOfB}" kept`);
+    await startServer(elsewhere, keptNode);
+    await startServer(elsewhere, keptCoordinator);
+    await soon(() => elsewhere.shell(elsewhere.withOwnPorts(`${recover} --yes --yes --join 127.0.0.1:5002`)));
+    await Promise.all(["A", "C"].map((id) => elsewhere.shell(`holdfast removenode ${id} --force`)));
+    expect(await elsewhere.shell("holdfast get apple")).toContain("123");
   });
 });
 
