@@ -9,6 +9,11 @@ export type Connections = readonly [RedisConnection, ...RedisConnection[]];
 
 export const CONNECTIONS = 50;
 const PIPELINE = 16;
+/**
+ * A smaller data set gets fewer connections, and so does a command with several keys. On a slow
+ * machine, a longer queue would outlast the port's timeout.
+ */
+const KEYS_PER_CONNECTION = 1_000;
 /** Each connection writes keys of its own, so that every reply is known. */
 const OWN_KEYS = 200;
 /** Our DBSIZE is an estimate above 10,000 keys. */
@@ -91,8 +96,10 @@ function containerTasks(sides: Sides<Connections>, { orders: members }: DataSet)
 }
 
 function pipelineTasks(sides: Sides<Connections>, { keys }: DataSet): Task[] {
-  const row = (name: string, timed: Visit, readBack?: Visit): Task =>
-    task(`port: ${name}, pipelined`, sides, (connections) => pipelining(connections, name, timed, readBack));
+  const row = (name: string, timed: Visit, readBack?: Visit, keysOfCommand = 1): Task => {
+    const count = Math.ceil(keys.length / KEYS_PER_CONNECTION / keysOfCommand);
+    return task(`port: ${name}, pipelined`, sides, (all) => pipelining(all.slice(0, count), name, timed, readBack));
+  };
   const valueOf = (key: string, visit: number): string => valueFor(`${key}.${visit}`);
   let gets = 0;
   return [
@@ -121,11 +128,12 @@ function pipelineTasks(sides: Sides<Connections>, { keys }: DataSet): Task[] {
         return [words, "OK"];
       },
       (key, visit) => [["GET", `${key}:${FEW - 1}`], valueOf(key, visit)],
+      FEW,
     ),
   ];
 }
 
-function pipelining(connections: Connections, name: string, timed: Visit, readBack?: Visit): Job {
+function pipelining(connections: readonly RedisConnection[], name: string, timed: Visit, readBack?: Visit): Job {
   const [command = ""] = name.split(" ");
   const callers = connections.map((connection, index) => ({ connection, prefix: `${command}:${index}:`, sent: 0 }));
   const visit = (of: Visit, prefix: string, number: number): Exchange =>
