@@ -302,7 +302,10 @@ export function replyBytes(reply: Reply): number {
   if ("error" in reply) return replyBytes(reply.error);
   if ("text" in reply) return replyBytes(reply.text);
   let bytes = 0;
-  for (const item of "pairs" in reply ? reply.pairs : reply) bytes += replyBytes(item);
+  // An iterator would allocate a pair for each field.
+  if (reply instanceof Map)
+    reply.forEach((item: Reply, name: string) => (bytes += replyBytes(name) + replyBytes(item)));
+  else for (const item of "pairs" in reply ? reply.pairs : reply) bytes += replyBytes(item);
   return Math.max(bytes, STRING_OVERHEAD_BYTES);
 }
 

@@ -6,7 +6,8 @@
 // cannot be stopped from outside, so it is refused when it grows.
 //
 // Beyond the budget, stalled holders go first. Next are the tokens that use more than an equal
-// share, so one application cannot displace another.
+// share, so one application cannot displace another. A cache may use what clients leave, and has
+// to give it up as soon as they need it.
 
 import { getHeapStatistics } from "node:v8";
 import { KvError } from "../errors.ts";
@@ -49,6 +50,8 @@ interface Held {
 export class MemoryBudget {
   /** Holders that were evicted. */
   evicted = 0;
+  /** Set by a cache, which then has to shrink to `spareBytes`. */
+  onGrowth: () => void = () => {};
   readonly #bytesMax: number;
   readonly #report: (holder: Holder, reason: string) => void;
   /** Ordered by last progress: the longest stalled comes first. */
@@ -63,6 +66,11 @@ export class MemoryBudget {
   ) {
     this.#report = report;
     this.#bytesMax = bytesMax;
+  }
+
+  /** What clients leave of the budget. Negative while they exceed it. */
+  get spareBytes(): number {
+    return this.#bytesMax - this.#bytes;
   }
 
   /**
@@ -112,6 +120,7 @@ export class MemoryBudget {
     const ofToken = (this.#bytesByToken.get(token) ?? 0) + bytes;
     if (ofToken === 0) this.#bytesByToken.delete(token);
     else this.#bytesByToken.set(token, ofToken);
+    if (bytes > 0) this.onGrowth();
   }
 
   get #isOverdrawn(): boolean {

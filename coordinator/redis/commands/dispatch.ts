@@ -9,7 +9,7 @@ import { type DataCommand, FIRST, keysIn } from "./data-command.ts";
 import { checkBlockingPop } from "../job-queues.ts";
 import type { Exclusion } from "../key-locks.ts";
 import { catchErrors } from "../replies.ts";
-import { RedisError, type Reply } from "../resp.ts";
+import { detached, RedisError, type Reply } from "../resp.ts";
 import type { Change, Command, RedisSession } from "../session.ts";
 import { FAST_PATHS } from "./fast-paths.ts";
 import { RedisTransaction } from "../keyspace/optimistic.ts";
@@ -42,7 +42,7 @@ function forClients(name: string, command: DataCommand): Command {
   const changeOf =
     (args: Args, { database }: RedisSession): Change =>
     async (tx) =>
-      await tx.run(command, args, database);
+      await tx.run(command, writes ? args.map(detached) : args, database); // a kept collection may get them
   const runBlocking: Command["run"] | undefined =
     blocksOn &&
     ((args, session) => {

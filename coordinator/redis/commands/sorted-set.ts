@@ -1,7 +1,8 @@
-// Sorted set commands. Members with the same score are ordered by their bytes.
+// Sorted set commands.
 import { parseDouble, parseInteger, parseOptions, type Arg, type Args } from "../arguments.ts";
 import { countOf, remove, scanned, sliceOf } from "./collections.ts";
 import type { DataCommand, DataCommands } from "./data-command.ts";
+import { byScore, type Scored } from "../keyspace/member-order.ts";
 import type { WorkingSet } from "../keyspace/working-set.ts";
 import { RedisError, type Reply } from "../resp.ts";
 import { pairsOf } from "./string.ts";
@@ -32,16 +33,15 @@ export const SORTED_SET_COMMANDS: DataCommands = {
   bzpopmax: blocking(-3, { type: "zset", keys: "any" }, popAny(pop("desc"))),
 };
 
-type Entry = readonly [member: string, score: number];
 type Order = "asc" | "desc";
 
 function scoresOf(key: Arg, data: WorkingSet): Map<string, number> {
   return data.value(key, "zset") ?? new Map<string, number>();
 }
 
-function sorted(key: Arg, data: WorkingSet, order: Order = "asc"): Entry[] {
-  const entries = [...scoresOf(key, data)].sort(([a, x], [b, y]) => (x === y ? (a < b ? -1 : 1) : x < y ? -1 : 1));
-  return order === "asc" ? entries : entries.reverse();
+function sorted(key: Arg, data: WorkingSet, order: Order = "asc"): readonly Scored[] {
+  const entries = byScore(scoresOf(key, data));
+  return order === "asc" ? entries : entries.toReversed();
 }
 
 function scoreReply(score: number | undefined): Reply {
@@ -83,7 +83,7 @@ interface Range {
 }
 
 /** `key from to` */
-function inRange([key, from = "", to = ""]: Args, { by, order, limit = [0, -1] }: Range, data: WorkingSet): Entry[] {
+function inRange([key, from = "", to = ""]: Args, { by, order, limit = [0, -1] }: Range, data: WorkingSet): Scored[] {
   if (by !== "score") return sliceOf(from, to)(sorted(key, data, order));
   const isInside = order === "desc" ? betweenScores(to, from) : betweenScores(from, to);
   const [offset = 0, count = 0] = limit;
@@ -91,7 +91,7 @@ function inRange([key, from = "", to = ""]: Args, { by, order, limit = [0, -1] }
   return offset < 0 ? [] : found.slice(offset, count < 0 ? undefined : offset + count);
 }
 
-function betweenScores(low: string, high: string): (entry: Entry) => boolean {
+function betweenScores(low: string, high: string): (entry: Scored) => boolean {
   const [min = 0, max = 0] = [low, high].map(boundOf);
   const [isAbove, isBelow] = [low, high].map((arg) => arg.startsWith("("));
   return ([, score]) => (isAbove ? score > min : score >= min) && (isBelow ? score < max : score <= max);
@@ -111,7 +111,7 @@ function range(kind: Range, known: Readonly<Record<string, number>> = RANGE_OPTI
   };
 }
 
-function pairs(entries: readonly Entry[]) {
+function pairs(entries: readonly Scored[]) {
   return { pairs: entries.map(([member, score]) => [member, { double: score }] as const) };
 }
 
@@ -119,7 +119,7 @@ function removeRange(by: "rank" | "score"): DataCommand["run"] {
   return (args, data) => removeAll(args[0], inRange(args, { by }, data), data);
 }
 
-function removeAll(key = "", entries: readonly Entry[], data: WorkingSet): number {
+function removeAll(key = "", entries: readonly Scored[], data: WorkingSet): number {
   return remove("zset", [key, ...entries.map(([member]) => member)], data);
 }
 

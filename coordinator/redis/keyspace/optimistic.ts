@@ -11,6 +11,7 @@
 import type { Entry, Level } from "../../../shared/client/client.ts";
 import { conflictingKey, retryConflicts, SERIALIZED } from "../../../shared/client/requests/retries/retry-conflicts.ts";
 import { unordered } from "../../../shared/client/requests/queues/unordered.ts";
+import { knowing } from "../../../shared/client/requests/reads/known-text.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
 import type { Reservation } from "../../../shared/net/memory-budget.ts";
@@ -18,10 +19,11 @@ import { monotonicMs } from "../../../shared/process/clock.ts";
 import { isTooLarge } from "../../../shared/protocol/atomic.ts";
 import type { Args } from "../arguments.ts";
 import type { ConflictQueues } from "./conflict-queues.ts";
+import type { KeptCollections } from "./kept-collections.ts";
 import { type DataCommand, keysIn } from "../commands/data-command.ts";
 import { WorkingSet, KeyNotLoaded } from "./working-set.ts";
 import { failedRead } from "../replies.ts";
-import { RedisError, type Reply, replyBytes } from "../resp.ts";
+import { RedisError, type Reply } from "../resp.ts";
 import type { Snapshots, Versions } from "./snapshots.ts";
 import type { Store } from "../store.ts";
 import type { Warnings } from "../warnings.ts";
@@ -35,6 +37,9 @@ export interface Target {
   readonly conflicts: ConflictQueues;
   readonly reserve: () => Reservation;
   readonly warnings: Warnings;
+  readonly kept: KeptCollections;
+  /** What `kv` adds to each key. */
+  readonly hiddenPrefix: string;
 }
 
 const CHANGED = "a key has changed; nothing was done";
@@ -48,6 +53,7 @@ export class RedisTransaction {
   readonly reservation: Reservation;
   readonly #target: Target;
   readonly #readOptions: { readonly consistency: Level };
+  readonly #mayWrite: boolean;
   readonly #versions = new Map<string, string | null>();
   /** The keys that the leader has last confirmed to be of one state. */
   #confirmed: Versions = new Map();
@@ -56,9 +62,11 @@ export class RedisTransaction {
   /** The first failed read, or exceeded limit. It prevents the commit. */
   #failure: unknown;
 
-  constructor(target: Target, reservation: Reservation, { isAwaited = false } = {}) {
+  /** Without `mayWrite`, it shares its collections with other transactions. */
+  constructor(target: Target, reservation: Reservation, { mayWrite = false } = {}) {
     const { consistency } = target;
-    this.#readOptions = isAwaited ? unordered({ consistency }) : { consistency };
+    this.#mayWrite = mayWrite;
+    this.#readOptions = mayWrite ? unordered({ consistency }) : { consistency };
     this.#target = target;
     this.reservation = reservation;
   }
@@ -73,9 +81,11 @@ export class RedisTransaction {
   }
 
   async #loadGroup(keys: readonly string[]): Promise<void> {
-    const { kv } = this.#target;
+    const { kv, kept, hiddenPrefix } = this.#target;
+    const get = (key: string): Promise<Entry | null> =>
+      kv.get(key, knowing(this.#readOptions, kept.known(hiddenPrefix + key)));
     try {
-      await Promise.all(keys.map((key) => kv.get(key, this.#readOptions).then((entry) => this.#loaded(key, entry))));
+      await Promise.all(keys.map((key) => get(key).then((entry) => this.#loaded(key, entry))));
     } catch (error) {
       this.#failure ??= error;
       failedRead(error);
@@ -84,14 +94,27 @@ export class RedisTransaction {
 
   /** @throws KvError OVERLOADED */
   #loaded(key: string, entry: Entry | null): void {
-    const item = itemOf(entry);
-    if (item !== null) this.reservation.add(replyBytes(item.value));
+    const item = this.#itemOf(key, entry);
     this.#versions.set(key, entry?.version ?? null);
     const stored = entry === null ? "" : storedValue(entry);
     this.#loadedBytes += stored.length;
     this.#target.warnings.measure(key, stored);
     // Keep the result of a blind write.
     if (!this.workingSet.items.has(key)) this.workingSet.items.set(key, item);
+  }
+
+  /** @throws KvError OVERLOADED */
+  #itemOf(key: string, entry: Entry | null): Item | null {
+    const { kept, hiddenPrefix } = this.#target;
+    const name = hiddenPrefix + key;
+    if (entry === null) {
+      kept.drop(name);
+      return null;
+    }
+    const stored = storedValue(entry);
+    const { value, bytes } = this.#mayWrite ? kept.draft(name, stored) : kept.shared(name, stored);
+    this.reservation.add(bytes);
+    return { value, ttlMs: entry.ttlMs, expiresAt: entry.expiresAt };
   }
 
   /** Runs a command on the working set, loading its keys on demand. @throws RedisError, KvError */
@@ -213,6 +236,7 @@ export class RedisTransaction {
       }
       const committing = atomic.commit(unordered({})).catch(markIfTooLarge);
       await (changes.size === 0 ? committing.catch(failedRead) : committing);
+      for (const [name, item] of changes) keep(this.#target, name, item, written.get(name));
     } finally {
       for (const [name, stored] of written) this.#target.warnings.measure(name, stored);
     }
@@ -225,19 +249,21 @@ export class RedisTransaction {
  * @param version Null if the key was absent. Undefined for a blind write
  */
 async function commitSingleKey(
-  { kv, consistency, warnings }: Target,
+  target: Target,
   key: string,
   item: Item | null,
   version: string | null | undefined,
 ): Promise<void> {
+  const { kv, consistency, warnings } = target;
   const options = unordered({ consistency, ...(version !== undefined && { ifVersion: version }) });
   if (item === null) {
     if (version !== null) await kv.delete(key, options);
-    return;
+    return keep(target, key, null, undefined);
   }
   const stored = encodeValue(item.value);
   try {
     await kv.put(key, stored, { ...expiryOf(item), ...options });
+    keep(target, key, item, stored);
   } finally {
     warnings.measure(key, stored);
   }
@@ -247,8 +273,10 @@ function expiryOf({ ttlMs, expiresAt }: Expiry): Expiry {
   return expiresAt === undefined ? { ttlMs } : { expiresAt };
 }
 
-function itemOf(entry: Entry | null): Item | null {
-  return entry && { value: valueOf(entry), ttlMs: entry.ttlMs, expiresAt: entry.expiresAt };
+/** After the commit, when no command changes the draft any more. */
+function keep({ kept, hiddenPrefix }: Target, key: string, item: Item | null, stored: Stored | undefined): void {
+  if (item === null || stored === undefined) kept.drop(hiddenPrefix + key);
+  else kept.keep(hiddenPrefix + key, item.value, stored);
 }
 
 export function valueOf(entry: Entry): Value {
@@ -298,7 +326,7 @@ export async function runOptimistically<Result>(
 ): Promise<Result | null> {
   const place = target.conflicts.place();
   const attempt = async (reservation: Reservation): Promise<Result | null> => {
-    const tx = new RedisTransaction(target, reservation, { isAwaited: true });
+    const tx = new RedisTransaction(target, reservation, { mayWrite: true });
     const result = await tx.runOnOneState(action, watched);
     await place.giveWay(tx.workingSet.changedKeys);
     try {

@@ -43,6 +43,13 @@ export function typeOf(value: Value): Type {
   return typeof first === "number" ? "zset" : "hash";
 }
 
+/** Commands change collections in place. Their members are immutable. */
+export function copyOf(value: Value): Value {
+  if (typeof value === "string") return value;
+  if (Array.isArray(value)) return [...value];
+  return value instanceof Set ? new Set(value) : (new Map<string, unknown>(value) as Value);
+}
+
 /** Strings are stored as text if possible, because text is smaller than Base64 in messages. */
 export type Stored = string | Uint8Array;
 
@@ -50,11 +57,23 @@ export function encodeValue(value: Value): Stored {
   // A client's own text that looks like a collection must stay a string.
   if (typeof value === "string")
     return (value.startsWith(COLLECTION_TAG) ? undefined : textOf(value)) ?? Buffer.from(value, "latin1");
-  const content =
-    value instanceof Map
-      ? Object.fromEntries([...value].map(([name, each]) => [escapeMember(name), escapeMember(each)]))
-      : Array.from(value, escapeMember);
-  return `${COLLECTION_TAG}${typeOf(value)} ${JSON.stringify(content)}`;
+  const json = value instanceof Map ? objectJson(value) : JSON.stringify(Array.from(value, escapeMember));
+  return `${COLLECTION_TAG}${typeOf(value)} ${json}`;
+}
+
+/** Building an object for `JSON.stringify` would take most of the time of a write. */
+function objectJson(members: ReadonlyMap<string, string | number>): string {
+  const pairs: string[] = [];
+  members.forEach((each, name) => pairs.push(`${jsonOf(name)}:${jsonOf(each)}`));
+  return `{${pairs.join()}}`;
+}
+
+/** Anything but printable ASCII without quotes and backslashes. */
+const NEEDS_ESCAPES = /[^ !#-[\]-~]/;
+
+function jsonOf(each: string | number): string {
+  if (typeof each === "number") return Number.isFinite(each) ? String(each) : `"${doubleText(each)}"`;
+  return NEEDS_ESCAPES.test(each) ? JSON.stringify(escapeMember(each)) : `"${each}"`;
 }
 
 export function decodeValue(stored: Stored): Value {
@@ -78,8 +97,7 @@ const ESCAPED_BYTES = /[\udc80-\udcff]/g;
 /** Added to a byte to get its surrogate. */
 const SURROGATE_BASE = 0xdc00;
 
-function escapeMember(each: string | number): string | number {
-  if (typeof each === "number") return Number.isFinite(each) ? each : doubleText(each);
+function escapeMember(each: string): string {
   return textOf(each) ?? each.replace(NOT_ASCII, (char) => String.fromCharCode(SURROGATE_BASE + char.charCodeAt(0)));
 }
 

@@ -155,8 +155,32 @@ export function commandOf(names: readonly string[]): Words {
 /** For each type, a command that makes a key of it. */
 export const FILLED: Readonly<Record<string, (name: word.Word) => Words>> = {
   string: (name) => all("set", one(name), value),
-  hash: (name) => all("hset", one(name), several(all(member, value), "f#", '"#"')),
-  set: (name) => all("sadd", one(name), several(member, "m#")),
-  zset: (name) => all("zadd", one(name), several(all(word.float, member), "#", "m#")),
-  list: (name) => all("rpush", one(name), several(member, '{"id":"#","type":"like","by":"a","on":"post"}')),
+  hash: (name) =>
+    all(
+      "hset",
+      one(name),
+      several(all(member, value), "f#", '"#"'),
+      word.padding((each) => [each, "1"]),
+    ),
+  set: (name) =>
+    all(
+      "sadd",
+      one(name),
+      several(member, "m#"),
+      word.padding((each) => [each]),
+    ),
+  zset: (name) =>
+    all(
+      "zadd",
+      one(name),
+      several(all(word.float, member), "#", "m#"),
+      word.padding((each) => ["2", each]),
+    ),
+  list: (name) =>
+    all(
+      "rpush",
+      one(name),
+      several(member, '{"id":"#","type":"like","by":"a","on":"post"}'),
+      word.padding((each) => [each]),
+    ),
 };

@@ -2,6 +2,7 @@
 //
 // Large arguments stay symbolic until they are sent, so that a counterexample fits on a screen.
 import fc from "fast-check";
+import { KEPT_CHARS_MIN } from "../../../../coordinator/redis/keyspace/kept-collections.ts";
 import {
   ATOMIC_BYTES_MAX,
   JOURNAL_BYTES_MAX,
@@ -148,6 +149,20 @@ export const offset = weighted(
 /** A few of `part`, or many of `each`. */
 export function several(part: Words, ...each: readonly Word[]): Words {
   return weighted([50, some(part)], [1, keyCount.map((times) => [{ times, each }])]);
+}
+
+/**
+ * For half of the collections, members that make the port keep them. From 16 KiB on, it does not
+ * fetch them again either.
+ * @param wordsFor The words that add a member.
+ */
+export function padding(wordsFor: (name: Word) => readonly Word[]): Words {
+  const long = fc.oneof(near(KEPT_CHARS_MIN - 40, 16_384 - 140), fc.constant(20_000));
+  return weighted(
+    [4, all()],
+    [3, long.map((bytes) => wordsFor({ fill: "p", bytes }))],
+    [1, fc.constantFrom("#", "padding-#").map((name) => [{ times: 400, each: wordsFor(name) }])],
+  );
 }
 
 const INVALID_TIMES = ["0", "-1", "x", "1.5", "9223372036854775807", "-9223372036854775808", "9007199254740991"];
