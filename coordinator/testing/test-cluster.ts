@@ -180,6 +180,9 @@ export class TestCluster implements AsyncDisposable {
   /**
    * Moves the cluster's clock forward. When it resolves, keys have expired, and the locks and
    * BullMQ workers in this process have noticed. `Date`, timers and timeouts do not move.
+   *
+   * Other processes notice later: a lock's holder at its next renewal, and a worker when it next
+   * reads the cluster's time. Without a leader or a quorum, it waits at most 5 s for the expiry.
    * @throws KvError BAD_REQUEST unless `ms` is a whole number, 0 or more. SHUTTING_DOWN after
    * `close`
    */

@@ -29,6 +29,25 @@ const CONFIG = {
 /**
  * Returns the `database` option of `betterAuth`. Each model is a collection, such as `auth.user`,
  * which is prepared at its first use. For other keys, pass `kv.prefix("shop:")`.
+ *
+ * Ids are text, so `generateId: "serial"` is refused. A delete is one commit up to about 80
+ * sessions or 60 members. The first `defaultValue` of a new field is stored, and a later one only
+ * applies to new records.
+ *
+ * After two conflicts, a transaction reserves its records, and the adapter's other writes of them
+ * wait for up to 30 s. A reservation expires after 5 s without progress.
+ *
+ * Besides the differences in docs/better-auth.md#differences-from-sqlite, it has these:
+ *
+ * - `mode: "insensitive"` applies to all letters, and not only to ASCII. Such a lookup reads every
+ *   record, except for a user's address.
+ * - Text in a field for numbers is neither greater nor less than a number, and numeric text beyond
+ *   2^53 stays text.
+ * - A number in a field for text, or a boolean in one for numbers, keeps its type.
+ * - A number other than 0 or 1 in a field for booleans is false, also for filters.
+ * - A date as text in a filter is compared as a time.
+ * - Of concurrent requests for a new organization with one slug, the losers usually get status 500,
+ *   and not 400, because Better Auth checks the slug before it writes.
  * @throws KvError BAD_REQUEST
  */
 export function holdfastAdapter(kv: KvClient): DBAdapterInstance {

@@ -44,6 +44,31 @@ interface Branded {
 /**
  * Returns the factory for BullMQ's `setDefaultBackendFactory` and `withBackend`. All queues share
  * the client. Close it yourself, after the queues and workers.
+ *
+ * BullMQ up to 6.0.9 does not load without `ioredis`. Before 6.3.9, which has `withBackend`, pass
+ * the backend as a constructor's last argument. The backend also writes keys below `bull:~flow/`.
+ *
+ * Besides the differences from Redis in docs/adapters.md#what-is-different, it has these:
+ *
+ * - Locks and delays follow the cluster's clock. Only a scheduler's `pattern` and `endDate` follow
+ *   the local one.
+ * - Each process takes ids from a block of its own, so processes can swap neighbouring jobs. In a
+ *   backlog of over 128 jobs, a worker reserves up to six times its `concurrency`.
+ * - A flow takes several commits if it has over 25 jobs, or is too large for a transaction.
+ * - All calls of a queue wait for its `drain`, `obliterate`, `promoteJobs`, and a `clean` of
+ *   unfinished jobs. Getters and `close` wait up to 5 s for earlier writes.
+ * - After a delete or a restore of a queue's keys, counts can be wrong until it has repaired its
+ *   indexes.
+ * - `remove` reports a parent before its children, and without a `waiting` event.
+ * - Retention by `count` keeps up to a tenth more jobs while the queue is busy.
+ * - `obliterate` leaves the queue's counter of ids, and no parents.
+ * - A scheduler never overwrites a running or finished job.
+ * - `addBulk` throws if a parent is missing, and `clean` includes jobs with a negative priority.
+ * - A worker whose lock has expired can still finish its job, until that counts as stalled.
+ * - A `ttl` or `count` may be text, the `prevTS` of metrics is a whole minute, and
+ *   `getDependencies` has other cursors.
+ * - If a job has a log or children, each byte that URL-encoding escapes in its id counts three
+ *   times towards the limit.
  * @param client A client, or a function that connects, for modules without top-level await. The
  *   function is called for the first queue, and again after each failure.
  * @throws KvError BAD_REQUEST
@@ -88,6 +113,9 @@ interface AddOptions extends JobOptions {
  *
  * If the queue has a job with its `jobId`, the commit leaves out this job, emits `duplicated`, and
  * applies the other changes. That takes a read, so `kv.atomic()` refuses `jobId`.
+ *
+ * A running job with that id can cause a conflict in every run, if it calls `updateProgress` or
+ * `log` without a pause.
  * @param changes Of a client with the same cluster and prefix as the queue's
  * @param job The name, data and options of `queue.add`, without `deduplication`, `parent` and `repeat`
  * @returns the id of the job

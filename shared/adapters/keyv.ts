@@ -45,7 +45,13 @@ interface KeyvEntry {
   readonly ttl?: number | undefined;
 }
 
-/** Each Keyv needs a store of its own, because it sets the store's namespace. */
+/**
+ * Each Keyv needs a store of its own, because it sets the store's namespace.
+ *
+ * Keyv 5 and 6 store keys differently, so the cache is empty after that upgrade. cacheable 3 needs
+ * Keyv 6. Keyv 6 clears a namespace one key at a time, so give a large cache a `prefix` instead.
+ * `getMany` of Keyv 5 ignores `throwOnErrors`.
+ */
 export class KeyvStore {
   /** Keyv only offers `iterator` if it knows the dialect. */
   readonly opts = { dialect: "redis" };

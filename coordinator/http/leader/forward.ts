@@ -10,6 +10,10 @@
 //
 // To forward a request is to run its handler again, with a backend that leads to the leader
 // (to-leader.ts). A request from another coordinator is never forwarded, which prevents loops.
+//
+// The default deadline of a forwarded request is 5 s. A write that reaches the leader after its
+// `timeoutMs` is refused, because it could overwrite a later write. Changes under `/admin` and
+// `/apps` have no such bound, and are not retried.
 
 import type { FastifyReply } from "fastify";
 import { retryTransient } from "../../../shared/client/requests/retries/retry-transient.ts";

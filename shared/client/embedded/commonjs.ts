@@ -27,6 +27,9 @@ const ROOT = "../../../../../..";
  * An idle store does not keep the process alive. A running operation, watch, stream reader or
  * BullMQ worker does, and so does an open port. Confirmed writes are durable without `close`. A
  * lock that you do not release stays taken until its TTL ends, even after a restart.
+ *
+ * Each `open(":memory:")` is a separate store. It needs a writable temporary directory, because
+ * data beyond 64 MiB spills to an unlinked file there.
  * @param directory `":memory:"` for a new, private store that leaves no file behind.
  * @throws KvError LOCKED if another process has it open, BAD_REQUEST if the directory has other
  * files or belongs to a cluster, DISK_FULL or STORE_FAILED if it cannot be read or written

@@ -38,6 +38,10 @@ export interface ReaderHost<Value> {
 /**
  * The result of `stream.read`. Loop over it with `for await`. The loop throws CURSOR_EXPIRED if the
  * next message has expired, and INVALID_VALUE if the schema refuses it.
+ *
+ * To skip an invalid message, read after its `details.id`. After a restore, CURSOR_EXPIRED can mean
+ * that the ids have gone back: `after: 0` then begins with the first message. If you shorten
+ * `ttlMs`, newer messages expire before older ones, and readers report that gap.
  */
 export class StreamReader<Value = unknown> implements AsyncIterable<Message<Value>>, Disposable {
   /**

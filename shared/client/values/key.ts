@@ -34,6 +34,9 @@ const INTEGER_END = 10n ** BigInt(KEY_BYTES_MAX);
  * Each part must be followed by a separator, such as `:`, `~`, `/` or a space, or end the template.
  * `key.parse` reads the parts back, with `String`, `Number`, `BigInt` or `Date` for each. It throws
  * BAD_REQUEST if its template cannot have built the key.
+ *
+ * Letters, digits and `- . _ @ + % =` are no separators, because a part may contain them. An
+ * encoded date begins like ISO 8601, so `from: "2026-05"` works as a bound.
  * @throws KvError BAD_REQUEST, TOO_LARGE
  * @example
  * const user = "ann";

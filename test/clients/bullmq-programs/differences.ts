@@ -1,4 +1,5 @@
-// The known differences from Redis. docs/adapters.md lists them under "What is different".
+// The known differences from Redis. docs/adapters.md lists them under "What is different", and the
+// comment of `bullmqBackend` has the smaller ones.
 import type { CallName } from "./calls.ts";
 import type { Lists, QueueEvent } from "./side.ts";
 

@@ -8,6 +8,9 @@ import type { AnyOf } from "./types.ts";
 
 /**
  * Selects several groups of a sorted index, like SQL's `IN`. They are listed in one order.
+ *
+ * Each record appears once. With `anyOf` in two fields, each combination is a group. Every page
+ * reads from every group, and a count fetches all their index entries.
  * @param values Up to 1,000. An empty array selects nothing.
  * @example
  * const { items } = await users.list("byCity", { city: anyOf(["Rome", "Oslo"]) });

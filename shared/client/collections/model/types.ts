@@ -29,6 +29,8 @@ export interface CollectionOptions<Input, Output, Indexes, Unique> {
    * Gets the INVALID_VALUE of each stored record that `list`, `iterate` or `all` meets, with its
    * `details.id`. These methods await your callback, and then skip the record. By default they
    * throw, as `get` does.
+   *
+   * `count` still includes the record, and so does `offset` without a `filter`.
    */
   readonly onInvalid?: ((error: KvError) => unknown) | undefined;
 }
@@ -36,7 +38,12 @@ export interface CollectionOptions<Input, Output, Indexes, Unique> {
 export interface SortedIndex<Output> {
   /** The fields that select a group. An array puts the record into one group per element. */
   readonly by?: readonly IndexField<Output, readonly (string | number | boolean | Date | null)[]>[] | undefined;
-  /** The order within a group: ascending, with null first. The id breaks ties. */
+  /**
+   * The order within a group: ascending, with null first. The id breaks ties.
+   *
+   * Mixed types sort as null, false, true, text, numbers. To sort one number descending, store its
+   * negative.
+   */
   readonly sort?: readonly IndexField<Output>[] | undefined;
 }
 
@@ -77,6 +84,14 @@ export type RecordField<Output, Name> = Output extends unknown
 /**
  * An object with a value for each `by` field, or for each field of a unique index. For a field that
  * holds an array, pass one element. In a sorted index, null selects the records without a value.
+ *
+ * If a value has no match, the query tries what its field's schema makes of it. A value that the
+ * schema refuses is a miss. If only its type is wrong, its exact spelling is converted, so `"5"`
+ * finds 5.
+ *
+ * A union, or a step around the object such as `preprocess`, hides what becomes of a field. The
+ * query then also tries the value trimmed, in lower or upper case, and as a number, text, boolean
+ * or date. All tries together cost a miss at most one more round trip.
  */
 export type IndexWhere<Output, Index> = Index extends { readonly by: readonly (infer Field)[] }
   ? {
@@ -102,7 +117,14 @@ export interface AnyOf<Value> {
 /** An `IndexWhere` in which each field also takes `anyOf`. */
 export type ListWhere<Where> = { [Name in keyof Where]: Where[Name] | AnyOf<Where[Name]> };
 
-/** A value of the first `sort` field, or of the id if there is none. */
+/**
+ * A value of the first `sort` field, or of the id if there is none.
+ *
+ * It is converted to the type of that field, or else refused. For a date, pass a Date,
+ * milliseconds, text with a time zone, or the start of an ISO date such as `"2026-05"`, which means
+ * UTC. A range never includes null. Times that are stored as text only sort correctly within a
+ * second if all have the same number of decimals.
+ */
 export type IndexBound<Output, Index> = Index extends { readonly sort: readonly [infer First, ...unknown[]] }
   ? NonNullable<RecordField<Output, First extends { readonly field: infer Name } ? Name : First>>
   : string;
@@ -135,7 +157,11 @@ export type RecordPatch<Output> = {
 // The compiler does not look for misspelt fields in a function's result. The first branch
 // refuses a wrong result, with a message about only its fields. Its template literal keeps
 // `Result` from being inferred there.
-/** A `RecordPatch`, or a function that gets the current record and returns a patch. */
+/**
+ * A `RecordPatch`, or a function that gets the current record and returns a patch.
+ *
+ * The function may also change its record, `delete` fields, and return it.
+ */
 export type RecordUpdate<Output, Result, Ignores> = false extends
   | (Result extends void ? false : true)
   | {
@@ -405,6 +431,12 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
    *
    * Outside a transaction, a list is not a snapshot. A record that moves within the index meanwhile
    * can be missed, or appear on two pages. Every other record appears once.
+   *
+   * With a `filter`, it stops searching after `timeoutMs`. It then returns its page if that is
+   * full, and otherwise throws TIMEOUT.
+   *
+   * In a transaction, a record that enters, leaves or moves within the range causes a conflict, and
+   * so does an edit of a record that was read. `list` reads at least one record beyond its page.
    * @throws KvError CURSOR_EXPIRED if `after` is from another index, or from before it was changed
    * @throws KvError TOO_LARGE for more than 100,000 records or 64 MiB: use `iterate`
    * @example
@@ -436,6 +468,9 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
    * A slow loop skips to the latest page. After the first page, the loop outlasts any outage.
    * `signal` ends it without an error, and so does closing the client. See
    * docs/watches.md#live-lists.
+   *
+   * A list is read again at most every 50 ms, and only if a change affects its groups. An expired
+   * record leaves the page when the store deletes it, usually within seconds.
    * @throws KvError as `list` does. After the first page, transient errors are retried.
    * @example
    * for await (const { items } of users.watch("byCity", { city: "Rome" })) console.log(items);
@@ -490,6 +525,9 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
 
   /**
    * Like `check`, but also adds missing entries and deletes stray ones. It changes no record.
+   *
+   * It also mends an entry that the disk has damaged. For a damaged record, restore or delete it
+   * first.
    * @example
    * const problems = await users.repair();
    */
@@ -509,6 +547,10 @@ export interface TenantRecords<Input, Output extends { readonly id: string }, In
  *
  * A write that has a conflict in each of its runs throws CONDITION_FAILED without `details.index`.
  * After an unknown outcome, either the record and all its index entries have changed, or none has.
+ *
+ * A write also throws INVALID_VALUE if the schema turns null or empty text into 0, or `"false"`
+ * into true, or if a `toJSON` loses a value. A `sort` field refuses what would sort wrongly: a time
+ * with an offset, or a decimal whose JSON is text.
  */
 export type Collection<Input, Output extends { readonly id: string }, Indexes = {}, Unique = {}> = TenantRecords<
   Input,
@@ -540,6 +582,8 @@ export type Collection<Input, Output extends { readonly id: string }, Indexes = 
    *
    * If `version` has changed, or the way in which the schema reads an indexed field, it checks every
    * record once. Otherwise it reads none.
+   *
+   * A changed index exists twice until the `prune`, and both count towards a record's entries.
    * @throws KvError CONDITION_FAILED, INVALID_VALUE or TOO_LARGE at a record that it cannot index,
    * INVALID_VALUE if the schema changes an indexed value of a stored record, or BAD_REQUEST for an
    * index on an object or on a field that the schema lacks
@@ -552,6 +596,9 @@ export type Collection<Input, Output extends { readonly id: string }, Indexes = 
    * Drops the indexes that this code does not declare, for all tenants. From then on, code with a
    * lower `version` cannot write. It repeats the check of `prepare`, because old code may have
    * written since.
+   *
+   * It keeps a unique index until its replacement is built, so call it again after that `prepare`.
+   * Other processes can still use a dropped index in a `find` without `tx`, for up to a second.
    * @throws KvError INVALID_VALUE, after all its other work, if a record needs a `rewrite`
    * @example
    * await users.prune(); // once the processes of the previous deploy are gone

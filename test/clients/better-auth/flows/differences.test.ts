@@ -1,4 +1,5 @@
-// The differences from SQLite that docs/better-auth.md names, each with the results of both.
+// The differences from SQLite that docs/better-auth.md and the comment of `holdfastAdapter` name,
+// each with the results of both.
 import { describe, expect, test } from "vitest";
 import type { Fields } from "../../../../shared/json.ts";
 import { kv } from "../../../shared/client/collections/users.ts";
