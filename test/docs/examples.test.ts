@@ -32,7 +32,7 @@ const CHAPTERS = {
   adapters: inDocs("schemas", "collections", "queries", "migrations", "watches", "recipes", "adapters"),
   http: inDocs("http"),
   applications: inDocs("applications"),
-  operations: inDocs("operations", "import-export", "failures", "upgrades"),
+  operations: [...inDocs("operations", "failures", "upgrades"), "docs/import-export.md#import-keys"],
 };
 /** `console` and `text` show what cannot run here, such as Docker; `json` shows answers. */
 const LANGUAGES = ["sh", "ts", "console", "text", "json"];

@@ -1,4 +1,4 @@
-// Follows the import of records.md with a real SQLite database, in a time zone that is not UTC.
+// Follows the import of records in import-export.md with a real SQLite database, in a time zone that is not UTC.
 import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 import { HAS_PACKAGES, PACKAGES } from "../clients/packages.ts";
 import { examplesOf, ROOT, Terminal } from "./terminal.ts";
 
-const PAGE = "docs/records.md";
+const PAGE = "docs/import-export.md";
 const EXAMPLES = examplesOf(`${PAGE}#import-records`);
 const HAS_SQLITE = spawnSync("sqlite3", ["--version"]).error === undefined;
 
