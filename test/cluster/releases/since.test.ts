@@ -110,6 +110,16 @@ describe.skipIf(!hasReleases())("the previous release", () => {
     expect([await send("DEL a large none"), await send("MGET a b")]).toEqual([":2", "*2 $-1 $1 2"]);
   });
 
+  test("has nodes that list a prefix for our leader, which sends them no runs of slots", async () => {
+    const cluster = await ClusterProcess.start({ build: buildRelease(PREVIOUS_RELEASE), nodes: 1 });
+    cluster.build = undefined; // ours
+    await cluster.killCoordinator("first", "SIGTERM");
+    await cluster.startCoordinator();
+    await using kv = await connect(cluster.address, PATIENT);
+    await kv.put("user:7:name", "Ann");
+    expect(await kv.deletePrefix("user:7:")).toBe(1);
+  });
+
   test("is sent no retry that has a since, and the outcome stays unknown", async () => {
     const old = buildRelease(PREVIOUS_RELEASE);
     const cluster = await ClusterProcess.start({ nodes: 1 });

@@ -223,6 +223,8 @@ async function useWithBothLibraries(cluster: ClusterProcess): Promise<Record<"st
       await client.atomic().increment("count~a").increment("count~b").commit();
       expect(await client.stream("steps").add("step")).toEqual({ id: ++count });
       expect(await client.count({ prefix: "count~" })).toEqual({ count: 2 });
+      await client.put(`step:${count}:done`, "");
+      expect(await toArray(client.scan({ prefix: `step:${count}:` }))).toEqual([`step:${count}:done`]);
       const sale = client.atomic().increment("stock", -1, { min: 0 }).commit();
       await expect(sale).rejects.toMatchObject({ code: "OUT_OF_BOUNDS" });
     }
