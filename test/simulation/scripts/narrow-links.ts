@@ -74,8 +74,10 @@ export const NARROW_LINK_SCRIPTS: Scripts = {
     withoutRule: "NO_QUORUM",
   },
 
-  // The request for a window of all slots outlasts the timeout.
+  // The request for a window of all slots outlasts the timeout, if it names them one by one. That is
+  // as long as the runs of slots whose stamps differ.
   "W15-window": {
+    thresholds: { [constantId("shared/protocol/slot-runs.ts", "SLOTS_MIN")]: Infinity },
     members: 1,
     slots: 4_096,
     run(cluster) {

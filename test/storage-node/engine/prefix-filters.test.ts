@@ -49,7 +49,7 @@ function shareOfVainSearches(): number {
 
 describe("a filter", () => {
   test("has every beginning of every key, whether that was written before it was built or after", () => {
-    const key = fc.array(fc.constantFrom(..."ab:/~ é語", "😀", "\ud800", "\0"), { minLength: 1, maxLength: 40 });
+    const key = fc.array(fc.constantFrom(...Array.from("ab:/~ é語😀\ud800\0")), { minLength: 1, maxLength: 40 });
     const keys = fc.array(
       key.map((characters) => characters.join("")),
       { minLength: 1 },
