@@ -1,8 +1,9 @@
 // Keeps the order of one client's pipelined requests on a key, where a request takes several round
 // trips. The client library orders all others.
 import type { Args } from "./arguments.ts";
-import { keysIn } from "./commands/data-command.ts";
-import type { Command } from "./session.ts";
+import { type DataCommand, keysIn } from "./commands/data-command.ts";
+
+type Command = Pick<DataCommand, "keys" | "writes">;
 
 /**
  * Which later requests wait for a request: `all`, or those with one of its `keys`, or of these only

@@ -53,17 +53,17 @@ export class LeaderSnapshot implements Ticking {
     run(this.#execute(permits));
   }
 
-  /** Backpressure: it begins only while the client reads its answers. */
   *#execute(permits: Permits): Coroutine<void> {
+    while (!(yield* permits.run(() => this.#attempt()))) yield* wait(sleep(this.#epoch.timers, CAPACITY_POLL_MS));
+  }
+
+  /** Backpressure: it begins only while the client reads its answers. @returns whether it has ended */
+  *#attempt(): Coroutine<boolean> {
     const { timers, clientHasCapacity } = this.#epoch;
     const { client, deadline } = this.#operation;
-    while (!this.#isAnswered) {
-      yield* permits.acquire(1);
-      if (timers.now >= deadline) this.#answer(tooBusy());
-      else if (clientHasCapacity(client) && !this.#isAnswered) this.#answer(yield* this.#readLocked());
-      permits.release(1);
-      if (!this.#isAnswered) yield* wait(sleep(timers, CAPACITY_POLL_MS));
-    }
+    if (timers.now >= deadline) this.#answer(tooBusy());
+    else if (clientHasCapacity(client) && !this.#isAnswered) this.#answer(yield* this.#readLocked());
+    return this.#isAnswered;
   }
 
   /** T2: requests all locks in one step. */
