@@ -29,8 +29,8 @@ export type OnEntry = (key: string, entry: Entry | null) => void;
  */
 export type Refreshed = "confirmed" | "partial" | "unsupported";
 
-/** Of larger values, a second read costs more than a request to the leader. */
-const READ_TWICE_BYTES_MAX = 64 * 1024;
+/** Of values that are larger on average, a second read costs more than a request to the leader. */
+const READ_TWICE_BYTES_MAX = 8 * 1024;
 /** Answers that may be partial before the keys are read in two groups. */
 const PARTIAL_ANSWERS_MAX = 3;
 /**
@@ -83,7 +83,7 @@ export class Snapshots {
         onEntry(key, entry);
       }),
     );
-    let isSame = bytes <= READ_TWICE_BYTES_MAX;
+    let isSame = bytes <= keys.length * READ_TWICE_BYTES_MAX;
     const compare = (answer: GetAnswer | null, { key }: GetMessage): void => {
       // Without the version of its tombstone, an absent key may have had a value in between.
       if (answer === null || answer.version !== (versions.get(key) ?? tombstones.get(key))) isSame = false;

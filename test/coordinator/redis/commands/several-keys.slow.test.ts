@@ -66,6 +66,15 @@ test("quiet keys need no snapshot, also if some are absent or were deleted", asy
   expect(asked).toEqual(Array.from({ length: 6 }, () => "get"));
 });
 
+test("many small values are read twice, and a few large ones go to the leader", async () => {
+  const [small, large] = [names("small", 100), names("large", 2)];
+  await Promise.all([mset(small, "x".repeat(1_000)), mset(large, "x".repeat(10_000))]);
+  let snapshots = 0;
+  intercept((op) => void (snapshots += Number(op === "snapshot")));
+  expect([await send(0, "EXISTS", ...small), snapshots]).toEqual([100, 0]);
+  expect([await send(0, "EXISTS", ...large), snapshots]).toEqual([2, 1]);
+});
+
 test("Q7: MGET notices a key that was created and deleted between its two reads", async () => {
   intercept((_op, earlier) => {
     if (earlier.length === 1) return earlier[0]?.then(() => mset(["brief", "other"], "1"));
