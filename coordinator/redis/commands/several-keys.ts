@@ -76,7 +76,9 @@ export async function del(args: Args, session: RedisSession): Promise<Reply> {
   const { target } = session;
   const keys = [...new Set(session.keysOf(args))];
   for (const key of keys) checkKey(key); // before the first is deleted
-  if (keys.length === 1 || keys.length > ATOMIC_KEYS_MAX) return await deleteInSteps(keys, target);
+  // A commit is confirmed before the replicas apply it, so a read at `one` would still find the keys.
+  const isAtomic = keys.length > 1 && keys.length <= ATOMIC_KEYS_MAX && session.level !== "one";
+  if (!isAtomic) return await deleteInSteps(keys, target);
   try {
     return await retryConflicts(() => deleteAtomically(keys, target), { runsMax: RUNS_MAX, backoff: CONCURRENT });
   } catch (error) {

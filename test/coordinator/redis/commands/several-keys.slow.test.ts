@@ -127,3 +127,11 @@ test("MSET and DEL are one commit up to 512 keys. Beyond, MSET is refused, and D
   await mset(keys.slice(-3), "1");
   expect(await send(0, "UNLINK", ...keys)).toBe(3);
 });
+
+test("at level one, DEL is no commit, after which its client would still read the keys", async () => {
+  await mset(["gone0", "gone1"], "1");
+  const writes: string[] = [];
+  intercept((op) => void (op !== "get" && writes.push(op)));
+  expect((await ask(servers.ports[0], "AUTH one any", "DEL gone0 gone1")).at(-1)).toBe(2);
+  expect(writes).toEqual(["delete", "delete"]);
+});
