@@ -37,7 +37,9 @@ function forClients(name: string, command: DataCommand): Command {
   const namesOf = (args: Args, session: RedisSession): string[] => {
     const names = session.keysOf(keysIn(args, keys));
     if (names.length <= ATOMIC_CHECKED_KEYS_MAX) return names;
-    throw new RedisError(`TOO_LARGE this command takes at most ${ATOMIC_CHECKED_KEYS_MAX} keys here; nothing was done`);
+    throw new RedisError(
+      `TOO_LARGE this command takes at most ${ATOMIC_CHECKED_KEYS_MAX} keys here; nothing was done. Split it`,
+    );
   };
   const changeOf =
     (args: Args, { database }: RedisSession): Change =>
