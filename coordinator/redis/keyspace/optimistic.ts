@@ -156,7 +156,9 @@ export class RedisTransaction {
       const result = await action(this).finally(() => this.check());
       const checks = this.#checks(watched);
       const isLeftToCommit = this.workingSet.changedKeys.size > 0 || this.#changedAmong(watched) !== undefined;
-      if (isLeftToCommit || this.#isOneState(checks, watched) || !(await this.#refresh(checks))) return result;
+      // The key that it has used may have been read before an earlier write of one that it only names.
+      const isSettled = this.#versions.size > 1 ? this.#isConfirmed(checks) : this.#isOneState(checks, watched);
+      if (isLeftToCommit || isSettled || !(await this.#refresh(checks))) return result;
       this.workingSet = new WorkingSet(this.workingSet.items, 0);
     }
     throw new RedisError(CONTENDED);
@@ -175,7 +177,11 @@ export class RedisTransaction {
   }
 
   #isOneState(checks: Versions, watched: Versions): boolean {
-    return (checks.size <= 1 && watched.size === 0) || [...checks.keys()].every((key) => this.#confirmed.has(key));
+    return (checks.size <= 1 && watched.size === 0) || this.#isConfirmed(checks);
+  }
+
+  #isConfirmed(checks: Versions): boolean {
+    return [...checks.keys()].every((key) => this.#confirmed.has(key));
   }
 
   /** Replaces the values that have changed. @returns whether there were any */

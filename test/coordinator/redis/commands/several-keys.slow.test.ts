@@ -135,3 +135,8 @@ test("at level one, DEL is no commit, after which its client would still read th
   expect((await ask(servers.ports[0], "AUTH one any", "DEL gone0 gone1")).at(-1)).toBe(2);
   expect(writes).toEqual(["delete", "delete"]);
 });
+
+test("a command that ends after its first key still follows the earlier writes of its others", async () => {
+  intercept((_op, earlier) => (earlier.length === 1 ? earlier[0]?.then(() => mset(["from", "to"], "1")) : undefined));
+  expect(await send(0, "RENAMENX", "from", "to")).toBe(0);
+});
