@@ -161,7 +161,8 @@ describe.runIf(HAS_PRIVATE_NETWORKS)("by hand", () => {
     // "Read kept files" in docs/failures.md.
     await terminal.kill("serve", "5001", "5002");
     await terminal.must(`cp -a ${aside} kept && rm -r data`);
-    await terminal.start("./node_server 5002 --data-dir kept", `${SERVE} --join 127.0.0.1:5002`);
+    await terminal.start("./node_server 5002 --data-dir kept");
+    await terminal.start(`${SERVE} --join 127.0.0.1:5002`);
     expect(await followStatus(terminal, { cluster, lost: ["A", "coordinator"] })).toContain("recover");
     const stillMissing = await terminal.keysWithout("paid");
     expect(missing.filter((key) => stillMissing.includes(key))).toEqual([]);
