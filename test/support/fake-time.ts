@@ -3,7 +3,10 @@ import { performance } from "node:perf_hooks";
 import { onTestFinished } from "vitest";
 import { type TimeSource, timeSource } from "../../shared/process/time-source.ts";
 
-/** Until the test ends, Holdfast uses the globals, so `vi.useFakeTimers` and spies apply to it. */
+/**
+ * Until the test ends, Holdfast uses the globals, so `vi.useFakeTimers` and spies apply to it.
+ * No store may run beside fake timers: it would lose those that it sets meanwhile, and hang.
+ */
 export function followFakeTime(): void {
   const real = { ...timeSource };
   Object.assign(timeSource, {

@@ -1,11 +1,8 @@
 // `kv.transaction(work, { tx })`: one service function works alone, and inside another.
 import { AsyncLocalStorage } from "node:async_hooks";
-import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { expect, test } from "vitest";
 import type { KvClient, Transaction } from "../../../../shared/client/client.ts";
-import { Sequence } from "../../../../shared/client/waits/sequence.ts";
-import { JOIN_WAIT_MS } from "../../../../shared/limits.ts";
 import { opened, useDataDirectories } from "../../../coordinator/embedded/folders.ts";
-import { followFakeTime } from "../../../support/fake-time.ts";
 import { firstOf } from "../../../support/first-of.ts";
 import { kv, otherClient, prepared, stored, UNIQUE, useStore } from "../collections/users.ts";
 
@@ -55,37 +52,6 @@ test("so do joins from kv.outside, and from a queue that other transactions shar
     Promise.all([deposit(10, tx), kv.outside(() => twice(tx)), inOtherContext(() => twice(tx))]),
   );
   expect(await stored("")).toEqual({ balance: "16" });
-});
-
-describe("a join that waits for another", () => {
-  /** Resolves with how the joins have ended, after that time. */
-  async function after(elapsedMs: number, joins: (tx: Transaction) => Promise<unknown>[]): Promise<unknown> {
-    followFakeTime();
-    vi.useFakeTimers();
-    onTestFinished(() => void vi.useRealTimers());
-    const ended = kv.transaction((tx) => Promise.all(joins(tx))).catch((error: unknown) => error);
-    await vi.advanceTimersByTimeAsync(elapsedMs);
-    return await ended;
-  }
-
-  test("fails if that one waits for it, through a limiter", async () => {
-    const limiter = new Sequence();
-    const charge = async (): Promise<void> => {
-      await Promise.resolve();
-      await limiter.run(async () => {});
-    };
-    const joins = (tx: Transaction) => [kv.transaction(charge, { tx }), limiter.run(() => deposit(1, tx))];
-    expect(await after(JOIN_WAIT_MS, joins)).toMatchObject({
-      code: "BAD_REQUEST",
-      message: expect.stringContaining("await each before you start the next"),
-    });
-  });
-
-  test("goes on waiting while the ones before it finish", async () => {
-    const slow = (): Promise<string> => new Promise((resolve) => setTimeout(resolve, JOIN_WAIT_MS - 1, "done"));
-    const joins = (tx: Transaction) => [1, 2, 3].map(() => kv.transaction(slow, { tx }));
-    expect(await after(3 * JOIN_WAIT_MS, joins)).toEqual(["done", "done", "done"]);
-  });
 });
 
 test("a conflict on its reads runs the outer function again", async () => {
