@@ -141,8 +141,12 @@ export class NodeReplacement {
     peer.awaitedUntil = this.#epoch.timers.now + DEADLINE_MS_DEFAULT;
     run(isCheapToDrop(this.#epoch, peer)).whenDone((isCheap) => {
       end.isCheap = isCheap;
-      if (!isCheap || !peer.hasEnded || !this.#epoch.active()) peer.awaitedUntil = -Infinity;
-      else this.#drop(peer.member);
+      if (!isCheap || !peer.hasEnded || !this.#epoch.active()) {
+        peer.awaitedUntil = -Infinity;
+        return;
+      }
+      this.#drop(peer.member);
+      this.#topology.resume(); // an earlier drop may have paused while the node answered
     });
   }
 

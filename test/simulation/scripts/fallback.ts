@@ -1,6 +1,6 @@
 // Scripted scenarios for the early drop of one of two copies (M11).
 import { constantId } from "../mutants/thresholds.ts";
-import type { Passing } from "../world/network.ts";
+import type { Message, Passing } from "../world/network.ts";
 import { A, B, C, FIRST, KEY, resultOf, type ScriptedCluster, type Scripts, step, writes } from "./script.ts";
 
 /** The put of "unconfirmed" reaches only B, and stays in doubt. */
@@ -29,6 +29,15 @@ export function interruptDrop(cluster: ScriptedCluster): string {
   world.runUntil(() => state().operations.length === 0);
   endDelay();
   return cluster.keyIn(state().slots.findIndex(({ members }) => members.length === 2));
+}
+
+/** The addition of C waits for good, so the leader retries its operations only every two seconds. */
+function slowDownRetries(cluster: ScriptedCluster): void {
+  const { world } = cluster;
+  cluster.send({ op: "addnode", node: "C", address: C });
+  world.runUntil(() => world.leader!.core!.state!.members.length === 3);
+  world.crashNode(C);
+  world.runFor(20_000);
 }
 
 /** Breaks only the link between the leader and A. @returns a key with a copy on A */
@@ -100,6 +109,29 @@ export const FALLBACK_SCRIPTS: Scripts = {
       cluster.world.crashNode(A);
       cluster.world.timers.after(100, endDelay);
       return cluster.get(key);
+    },
+    withRule: "old",
+    withoutRule: "NO_QUORUM",
+  },
+
+  // The drop begins while A answers again, so it pauses. Then A ends for good.
+  "M11-paused": {
+    members: 2,
+    run(cluster) {
+      const { world } = cluster;
+      cluster.put("old", { key: cluster.keyBeside(KEY) });
+      slowDownRetries(cluster);
+      const proposesDrop = ({ message }: Passing): boolean => String(message["state"]).includes('"as":"away"');
+      const release = cluster.hold(proposesDrop);
+      world.crashNode(A);
+      cluster.send({ op: "get", key: KEY });
+      cluster.runUntilSent(proposesDrop);
+      world.startNode(A);
+      world.runUntil(() => (cluster.must({ op: "nodes" })["nodes"] as Message[])[0]?.["state"] === "up");
+      release();
+      world.runFor(100);
+      world.crashNode(A);
+      return resultOf(cluster.ask({ op: "get", key: cluster.keyBeside(KEY), timeoutMs: 1_000 }));
     },
     withRule: "old",
     withoutRule: "NO_QUORUM",
