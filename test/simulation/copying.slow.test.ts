@@ -315,12 +315,12 @@ test("direct reads slow a move down only above 100 a second", async () => {
   expect(await rateBeside(2)).toBeLessThan(0.3 * idleRate);
 });
 
-test("M11: a long move lets the leader drop a dead node first", () => {
+test.each([0, 1_000])("M11: a long move lets the leader drop a node first that dies after %i ms", (diesAfterMs) => {
   const cluster = new Cluster(4, { slots: 96, copies: 2, awayAfterMs: 500 }).write();
   const { world } = cluster;
   world.ask({ op: "pace", percent: 5 });
   world.request(cluster.adding("n9"), () => undefined);
-  world.runFor(1_000);
+  world.runFor(diesAfterMs);
   world.crashNode(at("n1"));
   world.runUntil(() => cluster.state.slots.every(({ members }) => members.every((id) => id !== "n1")), 12_000);
   expect(cluster.state.operations[0]?.change).toMatchObject({ op: "addnode" });

@@ -3,7 +3,7 @@
 //   - After 6 seconds B is `away`: slots that cannot be written without B drop it as a member.
 //     That happens at once if B has ended, holds little data, and a client needs it (M11).
 //   - After 10 minutes (`--replace-after`) B is `replaced`: other nodes get copies of its slots. If
-//     a topology operation waits for B, that happens after 6 seconds.
+//     a topology operation waits for B and a drop does not help it, that happens after 6 seconds.
 //   - When B is back, it gets its slots back. If it ends again first, it is dropped again.
 //
 // A node that only the leader cannot reach is not down. But it counts as down here if it has one of
@@ -112,10 +112,17 @@ export class NodeReplacement {
       return this.#request({ op: "replace", node: id, as: "up" });
     const replaced = { op: "replace", node: id, as: "replaced" } as const;
     // Also if it has no slots: others are not to be given to it.
-    if (downMs >= awayAfterMs && now !== "replaced" && this.#topology.waitsFor(id)) return this.#request(replaced);
+    if (downMs >= awayAfterMs && now !== "replaced" && this.#topology.waitsFor(id) && !this.#isDropUrgent(member))
+      return this.#request(replaced);
     if (replaceAfterMs > 0 && downMs >= replaceAfterMs && (now === "up" || now === "away"))
       return this.#requestMove(replaced, state);
     if (downMs >= awayAfterMs) this.#drop(member);
+  }
+
+  /** M11: a replacement would wait for its turn. So a drop is tried first, once in each state. */
+  #isDropUrgent({ id, state }: Member): boolean {
+    const isTried = this.#times.get(id)?.considered === this.#epoch.state;
+    return state === "up" && !isTried && this.#epoch.fallback.isMissed(id);
   }
 
   /** An absent member may still have slots: it came back during its drop, or during a refill. */

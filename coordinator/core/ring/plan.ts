@@ -40,8 +40,9 @@ function adjustForAbsentMembers(
   const keeping = old.filter((id) => replaced.has(id)).slice(0, missing);
   const list = preferPresentMembers([...placed, ...keeping], old, nodes);
   const present = list.filter((id) => !absent.has(id));
-  if (present.length >= majority(list.length))
-    return list.every((id) => !absent.has(id) || old.includes(id)) ? list : present;
+  // An absent member cannot receive a copy. One of two leaves even if the slot is to grow (M11).
+  const mayStay = (id: NodeId): boolean => !absent.has(id) || (old.includes(id) && old.length !== 2);
+  if (present.length >= majority(list.length)) return list.every(mayStay) ? list : present;
   // Without the absent members there is no majority. Those that answer continue alone, if they are
   // enough to seal the slot (M2). But a node that is being removed first waits for its successor.
   const survivors = old.filter((id) => !absent.has(id));

@@ -137,6 +137,31 @@ export const FALLBACK_SCRIPTS: Scripts = {
     withoutRule: "NO_QUORUM",
   },
 
+  "M11-growing": {
+    members: 2,
+    run(cluster) {
+      cluster.put("old");
+      cluster.world.crashNode(A);
+      cluster.send({ op: "addnode", node: "C", address: C });
+      cluster.world.runFor(500);
+      return cluster.get();
+    },
+    withRule: "old",
+    withoutRule: "NO_QUORUM",
+  },
+
+  "M11-first": {
+    members: 2,
+    run(cluster) {
+      cluster.world.crashNode(A);
+      cluster.send({ op: "addnode", node: "C", address: C });
+      cluster.world.runUntil(() => stateOfA(cluster) !== "up");
+      return stateOfA(cluster);
+    },
+    withRule: "away",
+    withoutRule: "replaced",
+  },
+
   "M11-suspect": {
     members: 2,
     run(cluster) {

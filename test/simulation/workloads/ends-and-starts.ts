@@ -1,5 +1,6 @@
 // One of two copies ends and starts several times, and then stays down (M11). Its last end may meet
-// any step of an earlier drop or refill. Every key must be served within the manual's time after it.
+// any step of an earlier drop or refill, or of a change to three copies. Every key must be served
+// within the manual's time after it.
 import type { KvClient } from "../../../shared/client/client.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { MOVE_KEYS_MAX } from "../../../shared/limits.ts";
@@ -41,8 +42,14 @@ export class EndsAndStarts implements Application {
         await this.#gap(random, id);
       }
       world.disks.syncMsMax = syncMsMax;
+      const isGrowing = chance(random, 0.25);
+      if (isGrowing) {
+        world.request({ op: "setreplica", rf: 3 }, () => undefined);
+        await sleep(random() * pick(random, [0, 20, 100]));
+      }
       world.crashNode(address);
       await this.#expectServed(kv, id);
+      if (isGrowing) await new Promise((resolve) => world.request({ op: "setreplica", rf: 2 }, resolve));
       traffic.abort();
       await calling;
       world.startNode(address);
