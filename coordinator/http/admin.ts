@@ -6,7 +6,7 @@
 import type { FastifyReply, FastifyRequest } from "fastify";
 import { KvError } from "../../shared/errors.ts";
 import type { TopologyChange } from "../../shared/protocol/client-messages.ts";
-import type { OperationStatus } from "../../shared/protocol/rebalance-messages.ts";
+import type { OperationStatus } from "../../shared/protocol/answers/rebalance.ts";
 import type { NodeId } from "../../shared/model/record.ts";
 import { type Backend, fieldsOf, type RawAnswer } from "./backend.ts";
 import type { AnswerForm, Route } from "./routes.ts";

@@ -12,7 +12,7 @@ import type {
   TopologyChange,
   WatchedChange,
 } from "../../shared/protocol/client-messages.ts";
-import type { ProgressAnswer } from "../../shared/protocol/rebalance-messages.ts";
+import type { ProgressAnswer } from "../../shared/protocol/answers/rebalance.ts";
 import type { Level } from "../../shared/protocol/operations.ts";
 import type { Application, Grant } from "../../shared/model/applications.ts";
 import type { WireValue } from "../../shared/model/record.ts";

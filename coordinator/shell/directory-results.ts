@@ -1,6 +1,6 @@
 // What `verify` and `compact` report about a directory. With `--json`, these are their `nodes`.
 
-import type { VerifiedNode } from "../../shared/protocol/repair-messages.ts";
+import type { VerifiedNode } from "../../shared/protocol/answers/repair.ts";
 
 /** It may throw to cancel. @param done The share of the step, from 0 to 1. */
 export type DirectoryProgress = (directory: string, step: string, done: number) => void;

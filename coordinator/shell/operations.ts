@@ -1,7 +1,7 @@
 // Formats rebalancing operations: their progress, their summary, and the table of `ops`.
 
 import type { TopologyChange } from "../../shared/protocol/client-messages.ts";
-import type { OperationStatus } from "../../shared/protocol/rebalance-messages.ts";
+import type { OperationStatus } from "../../shared/protocol/answers/rebalance.ts";
 import { countOf, durationText, safeText, type Style, tableLines } from "./text.ts";
 
 /** The remaining time is estimated after this time. */

@@ -2,7 +2,7 @@
 // deletes many expired keys.
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type KvClient } from "../../shared/client/client.ts";
-import type { OperationStatus } from "../../shared/protocol/rebalance-messages.ts";
+import type { OperationStatus } from "../../shared/protocol/answers/rebalance.ts";
 import { until } from "../support/polling.ts";
 import { meanOf, medianOf } from "./report/average.ts";
 import { OURS, rateOf, type Single } from "./report/figures.ts";

@@ -13,7 +13,7 @@ import { KvError } from "../../../shared/errors.ts";
 import { SLOTS } from "../../../shared/limits.ts";
 import { EMBEDDED_MARKER, GROWN_MARKER } from "../../../shared/process/data-directory.ts";
 import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
-import type { OperationStatus } from "../../../shared/protocol/rebalance-messages.ts";
+import type { OperationStatus } from "../../../shared/protocol/answers/rebalance.ts";
 import { progressBar } from "../../shell/io/progress-bar.ts";
 import { progressText } from "../../shell/operations.ts";
 import { countOf, safeText } from "../../shell/text.ts";

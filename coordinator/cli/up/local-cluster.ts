@@ -13,7 +13,7 @@ import { retryTransient } from "../../../shared/client/requests/retries/retry-tr
 import { KvError } from "../../../shared/errors.ts";
 import { openLog } from "../../../shared/process/log.ts";
 import type { NodeState, NodeStatus } from "../../../shared/protocol/client-messages.ts";
-import type { OperationStatus } from "../../../shared/protocol/rebalance-messages.ts";
+import type { OperationStatus } from "../../../shared/protocol/answers/rebalance.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { parseAddress } from "../../../shared/model/address.ts";
 import { mayBeStopped } from "../../../shared/model/unreachable.ts";

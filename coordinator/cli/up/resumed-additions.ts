@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Session } from "../../../shared/client/connection/session.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
-import type { OperationStatus } from "../../../shared/protocol/rebalance-messages.ts";
+import type { OperationStatus } from "../../../shared/protocol/answers/rebalance.ts";
 
 const POLL_MS = 100;
 /** Enough for a new cluster. One with much data serves while it is copied. */

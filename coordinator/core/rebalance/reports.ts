@@ -5,7 +5,7 @@
 // `removenode --force` gets its result, although a rollback ends the epoch (M9).
 
 import { KvError } from "../../../shared/errors.ts";
-import type { OperationStatus } from "../../../shared/protocol/rebalance-messages.ts";
+import type { OperationStatus } from "../../../shared/protocol/answers/rebalance.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import { commandOf, type NamedOperation, OperationProgress } from "./progress.ts";
 

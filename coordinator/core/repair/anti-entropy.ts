@@ -13,7 +13,7 @@
 import { all, type Coroutine, run, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { SLOTS } from "../../../shared/limits.ts";
-import type { RepairProgress } from "../../../shared/protocol/repair-messages.ts";
+import type { RepairProgress } from "../../../shared/protocol/answers/repair.ts";
 import { compare, type NodeId, ZERO } from "../../../shared/model/record.ts";
 import type { Journals } from "../transactions/journals.ts";
 import type { Epoch } from "../epoch.ts";

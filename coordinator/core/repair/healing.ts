@@ -10,7 +10,7 @@ import { KvError } from "../../../shared/errors.ts";
 import { SLOTS } from "../../../shared/limits.ts";
 import { sealQuorum, votesNeeded } from "../../../shared/model/cluster-state.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
-import type { VerifiedNode, VerifyAnswer } from "../../../shared/protocol/repair-messages.ts";
+import type { VerifiedNode, VerifyAnswer } from "../../../shared/protocol/answers/repair.ts";
 import type { Epoch } from "../epoch.ts";
 import type { Tone } from "../notices.ts";
 import type { Peer } from "../replicas/peers.ts";

@@ -4,7 +4,7 @@ import { type ClusterState, effectiveCopies, memberOf, withPlacements } from "..
 import { type Coroutine, gather, run, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { TopologyChange } from "../../../shared/protocol/client-messages.ts";
-import type { PlanAnswer } from "../../../shared/protocol/rebalance-messages.ts";
+import type { PlanAnswer } from "../../../shared/protocol/answers/rebalance.ts";
 import type { Incarnation, NodeId } from "../../../shared/model/record.ts";
 import type { Leader } from "../leader.ts";
 import { finishChange, type NewNode, preview, underReplicationWarning } from "../rebalance/change.ts";

@@ -5,7 +5,7 @@
 // it ever appears.
 
 import { KvError } from "../../../shared/errors.ts";
-import type { AppStatus, NewTokenAnswer } from "../../../shared/protocol/applications/application-messages.ts";
+import type { AppStatus, NewTokenAnswer } from "../../../shared/protocol/answers/applications.ts";
 import { appNamed, appRows, type AppRow } from "../../../shared/protocol/applications/app-rows.ts";
 import type { Arguments, ArgumentSpec, CommandSpec, Reply, ShellContext } from "../command.ts";
 import { throwIfCancelled } from "../failure.ts";

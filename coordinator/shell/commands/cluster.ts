@@ -6,8 +6,8 @@
 
 import { PACE_DEFAULT, PACE_MAX, WEIGHT_MAX } from "../../../shared/limits.ts";
 import type { TopologyChange } from "../../../shared/protocol/client-messages.ts";
-import type { PlanAnswer, ProgressAnswer } from "../../../shared/protocol/rebalance-messages.ts";
-import type { RepairAnswer } from "../../../shared/protocol/repair-messages.ts";
+import type { PlanAnswer, ProgressAnswer } from "../../../shared/protocol/answers/rebalance.ts";
+import type { RepairAnswer } from "../../../shared/protocol/answers/repair.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { Arguments, CommandSpec, Reply, ShellContext } from "../command.ts";
 import { UsageError } from "../failure.ts";

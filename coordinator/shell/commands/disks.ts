@@ -1,6 +1,6 @@
 // Commands for the tables of storage nodes: verify and compact.
 
-import type { VerifiedNode } from "../../../shared/protocol/repair-messages.ts";
+import type { VerifiedNode } from "../../../shared/protocol/answers/repair.ts";
 import { shellWord } from "../../../shared/text.ts";
 import type { CommandSpec, Reply, ShellContext } from "../command.ts";
 import type { CompactedDirectory, DirectoryProgress, Salvage, SalvagedLog } from "../directory-results.ts";

@@ -1,7 +1,7 @@
 // The terminal's progress bar for long operations.
 
 import cliProgress from "cli-progress";
-import type { OperationStatus } from "../../../shared/protocol/rebalance-messages.ts";
+import type { OperationStatus } from "../../../shared/protocol/answers/rebalance.ts";
 import { progressText } from "../operations.ts";
 import { truncate } from "../text.ts";
 

@@ -5,7 +5,7 @@
 
 import { KvError } from "../../../shared/errors.ts";
 import type { TopologyChange } from "../../../shared/protocol/client-messages.ts";
-import type { ProgressAnswer } from "../../../shared/protocol/rebalance-messages.ts";
+import type { ProgressAnswer } from "../../../shared/protocol/answers/rebalance.ts";
 import type { FollowResult } from "../command.ts";
 import { InterruptedError, messageOf } from "../failure.ts";
 import { operationMessages, progressText } from "../operations.ts";

@@ -3,7 +3,7 @@
 
 import { KvError } from "../../errors.ts";
 import { checkName } from "../../model/applications.ts";
-import type { AppStatus } from "./application-messages.ts";
+import type { AppStatus } from "../answers/applications.ts";
 import type { AnswerTo, CoordinatorMessage } from "../client-messages.ts";
 
 /** A figure is null if it is not known. */

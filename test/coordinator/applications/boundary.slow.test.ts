@@ -3,7 +3,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { exampleRequest } from "../../../coordinator/http/examples.ts";
+import { exampleRequest } from "../../../coordinator/http/reference/examples.ts";
 import type { Route } from "../../../coordinator/http/routes.ts";
 import type { ArgumentKind, CommandSpec } from "../../../coordinator/shell/command.ts";
 import { COMMANDS } from "../../../coordinator/shell/commands/catalogue.ts";

@@ -13,7 +13,7 @@ import { nodeDetailLines, ringLines, slowLines, statusLines } from "../../../coo
 import { BANNER, commandHelpLines, helpLines, usageLine } from "../../../coordinator/shell/command.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { NodeStatus } from "../../../shared/protocol/client-messages.ts";
-import type { OperationStatus } from "../../../shared/protocol/rebalance-messages.ts";
+import type { OperationStatus } from "../../../shared/protocol/answers/rebalance.ts";
 import { FakeCluster } from "./fake-cluster.ts";
 import { simulateSlots } from "../../simulation/mutants/switches.ts";
 

@@ -4,7 +4,7 @@ import type { Session } from "../../../shared/client/connection/session.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { TOKEN_REFUSED, unreachedText } from "../../../shared/model/unreachable.ts";
 import type { NodeStatus, StatusAnswer } from "../../../shared/protocol/client-messages.ts";
-import type { OperationStatus } from "../../../shared/protocol/rebalance-messages.ts";
+import type { OperationStatus } from "../../../shared/protocol/answers/rebalance.ts";
 import { FakeCluster } from "./fake-cluster.ts";
 import { type Printed, runWords } from "./run-shell.ts";
 import { silent } from "../../../coordinator/diagnosis/survey.ts";

@@ -9,7 +9,7 @@ import { isCoordinator } from "../../../coordinator/diagnosis/facts.ts";
 import { unreachable } from "../../../shared/assert.ts";
 import type { OwnerId } from "../../../shared/model/record.ts";
 import type { Condition, NewNode, Seat, Step } from "../../../shared/protocol/problems.ts";
-import type { OperationStatus } from "../../../shared/protocol/rebalance-messages.ts";
+import type { OperationStatus } from "../../../shared/protocol/answers/rebalance.ts";
 import { uuid } from "../world/random.ts";
 import { type Message, TimeLimitError } from "../world/world.ts";
 import { survey } from "./look.ts";

@@ -8,7 +8,7 @@
 //      operator has at hand are readable in the end.
 import { sentenceOf } from "../../../coordinator/diagnosis/sentences.ts";
 import type { Loss, Problem, Step } from "../../../shared/protocol/problems.ts";
-import type { OperationStatus } from "../../../shared/protocol/rebalance-messages.ts";
+import type { OperationStatus } from "../../../shared/protocol/answers/rebalance.ts";
 import { between, seeded } from "../world/random.ts";
 import type { WorldOptions } from "../world/world.ts";
 import { type Disaster, disasterText, drawDisaster, ROUNDS } from "./disaster.ts";

@@ -1,6 +1,6 @@
 // The figures of a topology operation, at every moment of its run, against what it moves in the end.
 import { expect, test } from "vitest";
-import type { OperationStatus } from "../../../../shared/protocol/rebalance-messages.ts";
+import type { OperationStatus } from "../../../../shared/protocol/answers/rebalance.ts";
 import { B, ScriptedCluster } from "../../../simulation/scripts/script.ts";
 
 const KEYS = 200;

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { timeLeftMs } from "../../../../coordinator/shell/operations.ts";
-import type { OperationStatus } from "../../../../shared/protocol/rebalance-messages.ts";
+import type { OperationStatus } from "../../../../shared/protocol/answers/rebalance.ts";
 import { FakeCluster } from "../fake-cluster.ts";
 import { runLines, runWords } from "../run-shell.ts";
 

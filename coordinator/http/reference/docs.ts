@@ -3,14 +3,14 @@
 // The page is plain HTML in the console's style, made from the same routes, schemas and error table
 // as the OpenAPI document. It works without scripts.
 
-import { ERRORS, KvError } from "../../shared/errors.ts";
-import { ref } from "./answers.ts";
-import { problemOf } from "./error-answers.ts";
-import { PAGE_HEADERS } from "./console/page.ts";
+import { ERRORS, KvError } from "../../../shared/errors.ts";
+import { ref } from "../answers.ts";
+import { problemOf } from "../error-answers.ts";
+import { PAGE_HEADERS } from "../console/page.ts";
 import { curlOf, exampleOf, exampleRequest } from "./examples.ts";
 import { openApi } from "./openapi.ts";
-import type { Route } from "./routes.ts";
-import type { Properties, Schema } from "./schemas.ts";
+import type { Route } from "../routes.ts";
+import type { Properties, Schema } from "../schemas.ts";
 
 /** A placeholder, replaced with the origin of each request. */
 const ORIGIN = "http://localhost:8001";

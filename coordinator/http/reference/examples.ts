@@ -1,9 +1,9 @@
 // Example requests and answers, made from the schemas that validate them. The OpenAPI document and
 // the page at /docs show the same ones, and a test sends them to a real cluster.
 
-import { ANSWERS, type AnswerName } from "./answers.ts";
-import type { Route } from "./routes.ts";
-import type { Schema } from "./schemas.ts";
+import { ANSWERS, type AnswerName } from "../answers.ts";
+import type { Route } from "../routes.ts";
+import type { Schema } from "../schemas.ts";
 
 /** Example values by field name. Other fields get the simplest value of their schema. */
 const VALUES: Readonly<Record<string, unknown>> = {

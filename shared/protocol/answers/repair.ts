@@ -1,7 +1,7 @@
 // The answers of `repair`, which compares the replicas, and of `verify`, which scrubs their tables.
 
-import type { NodeId } from "../model/record.ts";
-import type { Ok } from "./fields.ts";
+import type { NodeId } from "../../model/record.ts";
+import type { Ok } from "../fields.ts";
 
 export interface RepairProgress {
   readonly slotsTotal: number;

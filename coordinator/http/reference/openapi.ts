@@ -1,9 +1,9 @@
 // Generates the OpenAPI document from the routes that serve the requests, so both always agree.
 import { STATUS_CODES } from "node:http";
-import { ANSWERS, ref } from "./answers.ts";
+import { ANSWERS, ref } from "../answers.ts";
 import { exampleOf } from "./examples.ts";
-import { parametersOf, type AnswerForm, type Route } from "./routes.ts";
-import { KEY, TEXT, type Schema } from "./schemas.ts";
+import { parametersOf, type AnswerForm, type Route } from "../routes.ts";
+import { KEY, TEXT, type Schema } from "../schemas.ts";
 
 const PROBLEM_CONTENT = { "application/problem+json": { schema: ref("Problem") } };
 

@@ -1,7 +1,7 @@
 // The answers about topology operations: their plan, their progress, and the list of `ops`.
-import type { NodeId } from "../model/record.ts";
-import type { Ok } from "./fields.ts";
-import type { OperationChange } from "./topology-changes.ts";
+import type { NodeId } from "../../model/record.ts";
+import type { Ok } from "../fields.ts";
+import type { OperationChange } from "../topology-changes.ts";
 
 export type OperationPhase = "queued" | "moving" | "waiting" | "cancelling" | "done" | "failed" | "cancelled";
 
