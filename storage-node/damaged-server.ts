@@ -8,6 +8,7 @@ import type { Listener } from "../shared/net/listener.ts";
 import { lockDataDirectory } from "../shared/process/data-lock.ts";
 import type { DirectoryLock } from "../shared/process/directory-lock.ts";
 import { clearInterval, setInterval } from "../shared/process/timers.ts";
+import type { NodeReport } from "../shared/protocol/node-messages.ts";
 import { reactWhileDamaged } from "./core/damaged-node.ts";
 import { bytesForCopy } from "./engine/directory/kept-copy.ts";
 import { type ControlState, ENGINE_LIMITS, EngineCounters } from "./engine/engine.ts";
@@ -54,11 +55,11 @@ export class DamagedServer implements RunningNode {
     return { host: this.#listener?.host ?? "", port: this.#listener?.port ?? 0 };
   }
 
-  status(): Readonly<Record<string, unknown>> {
+  status(): Partial<NodeReport> {
     return { node: this.id ?? null, incarnation: this.incarnation, damage: this.#damage };
   }
 
-  report(): Promise<Readonly<Record<string, unknown>>> {
+  report(): Promise<Partial<NodeReport>> {
     return Promise.resolve(this.status());
   }
 

@@ -156,7 +156,7 @@ const PAGES: Readonly<Record<string, (sources: Sources, url: string) => Promise<
  */
 function readiness({ node, tlsFiles }: Sources, url: string): Page {
   const { id, leader, stopping, hasCaughtUp } = node;
-  const isFull = node.status()["diskFull"] === true;
+  const isFull = node.status().diskFull === true;
   const checks = [
     { name: "running", ok: !stopping, detail: stopping ? "the node is shutting down" : "the node is running" },
     ...(tlsFiles ? [tlsFiles.check(wallClockMs())] : []),

@@ -6,7 +6,7 @@
 
 import { FOLLOWERS_WAIT_MS } from "../../shared/limits.ts";
 import { clearTimeout, setTimeout } from "../../shared/process/timers.ts";
-import type { StatusAnswer } from "../../shared/protocol/client-messages.ts";
+import type { StatusAnswer } from "../../shared/protocol/answers/status.ts";
 import type { CoordinatorServer } from "../server/server.ts";
 
 const POLL_MS = 25;

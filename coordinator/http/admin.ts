@@ -10,7 +10,8 @@ import type { OperationStatus } from "../../shared/protocol/answers/rebalance.ts
 import type { NodeId } from "../../shared/model/record.ts";
 import { type Backend, fieldsOf, type RawAnswer } from "./backend.ts";
 import type { AnswerForm, Route } from "./routes.ts";
-import { ADD_NODE_BODY, KEY, PLAN_BODY, REMOVE_QUERY, REPAIR_QUERY, REPLICAS_BODY } from "./schemas.ts";
+import { ADD_NODE_BODY, PLAN_BODY, REMOVE_QUERY, REPAIR_QUERY, REPLICAS_BODY } from "./schemas.ts";
+import { KEY } from "../../shared/protocol/answers/schema.ts";
 
 const OPERATIONS = "/admin/operations";
 

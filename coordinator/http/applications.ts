@@ -11,7 +11,8 @@ import { hasAppToken } from "../../shared/model/token-text.ts";
 import { appNamed, appRows } from "../../shared/protocol/applications/app-rows.ts";
 import { type Backend, fieldsOf, type RawAnswer } from "./backend.ts";
 import type { Route } from "./routes.ts";
-import { closed, type Schema } from "./schemas.ts";
+import { closed } from "./schemas.ts";
+import type { Schema } from "../../shared/protocol/answers/schema.ts";
 
 const NAME_FORM = `1–${APP_NAME_CHARS_MAX} letters, digits, '.', '_' or '-'`;
 

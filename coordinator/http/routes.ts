@@ -7,7 +7,8 @@ import { decode } from "../../shared/decode.ts";
 import { KvError } from "../../shared/errors.ts";
 import { checkExactIntegers, integerDigits } from "../../shared/model/exact-integers.ts";
 import type { AnswerName } from "./answers.ts";
-import { closed, type Properties, type Schema } from "./schemas.ts";
+import { closed, type Properties } from "./schemas.ts";
+import type { Schema } from "../../shared/protocol/answers/schema.ts";
 
 export type Method = "GET" | "PUT" | "POST" | "DELETE";
 

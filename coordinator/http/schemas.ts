@@ -14,32 +14,18 @@ import {
   TTL_MS_MAX,
   WEIGHT_MAX,
 } from "../../shared/limits.ts";
+import { KEY, type Schema, TEXT, VERSION } from "../../shared/protocol/answers/schema.ts";
 import { ATOMIC_FIELDS } from "../../shared/protocol/atomic.ts";
 import { DATA_NAMES, type DataName, type FieldSpec, LEVELS, OPERATIONS } from "../../shared/protocol/operations.ts";
 
-/** A JSON Schema that is valid in draft 7 and in 2020-12. */
-export type Schema = Readonly<Record<string, unknown>>;
 export type Properties = Readonly<Record<string, Schema>>;
 
 /** An object with these fields and no others. @param optional Fields that may be missing. */
 export function closed(properties: Properties, optional: readonly string[] = []): Schema {
-  return { ...open(properties, optional), additionalProperties: false };
-}
-
-/** An object with at least these fields. @param optional Fields that may be missing. */
-export function open(properties: Properties, optional: readonly string[] = []): Schema {
   const required = Object.keys(properties).filter((name) => !optional.includes(name));
-  return { type: "object", properties, ...(required.length > 0 && { required }) };
+  return { type: "object", properties, ...(required.length > 0 && { required }), additionalProperties: false };
 }
 
-export const TEXT: Schema = { type: "string" };
-export const KEY: Schema = {
-  type: "string",
-  minLength: 1,
-  description: "1 to 1024 bytes of UTF-8",
-  examples: ["apple"],
-};
-export const VERSION: Schema = { type: "string", description: "opaque, such as 3.1042", examples: ["3.1042"] };
 export const LEVEL: Schema = {
   type: "string",
   enum: [...LEVELS],

@@ -7,7 +7,8 @@ import { Ajv, type ErrorObject, type ValidateFunction } from "ajv";
 import type { FastifyServerOptions } from "fastify";
 import { KvError } from "../../shared/errors.ts";
 import { asFields } from "../../shared/json.ts";
-import { type Properties, PUT_BODY, type Schema } from "./schemas.ts";
+import { type Properties, PUT_BODY } from "./schemas.ts";
+import type { Schema } from "../../shared/protocol/answers/schema.ts";
 
 type Validate = (data: unknown) => { readonly error?: Error; readonly value?: unknown };
 

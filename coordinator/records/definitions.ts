@@ -6,7 +6,7 @@ import { PlainView } from "../../shared/client/collections/store/views.ts";
 import type { CommitOptions } from "../../shared/client/values/options.ts";
 import { KEY_BYTES_MAX, USAGE_LIMIT_MAX } from "../../shared/limits.ts";
 import { compareKeys } from "../../shared/model/record.ts";
-import type { UsageAnswer } from "../../shared/protocol/usage-messages.ts";
+import type { UsageAnswer } from "../../shared/protocol/answers/usage.ts";
 import { definitionIn, firstDefinitionKey, splitName } from "./keys.ts";
 
 export interface FoundCollections {

@@ -8,10 +8,10 @@
 import type {
   AnswerTo,
   CoordinatorMessage,
-  StatusAnswer,
   TopologyChange,
   WatchedChange,
 } from "../../shared/protocol/client-messages.ts";
+import type { StatusAnswer } from "../../shared/protocol/answers/status.ts";
 import type { ProgressAnswer } from "../../shared/protocol/answers/rebalance.ts";
 import type { Level } from "../../shared/protocol/operations.ts";
 import type { Application, Grant } from "../../shared/model/applications.ts";

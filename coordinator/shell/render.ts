@@ -7,14 +7,9 @@ import { majority } from "../../shared/model/cluster-state.ts";
 import { isEmbeddedAddress, shownAddresses } from "../../shared/model/embedded-address.ts";
 import { secretText } from "../../shared/model/secret-problems.ts";
 import { slowLimits, slownessText } from "../../shared/metrics/node-stalls.ts";
-import type {
-  CallerFields,
-  NodeState,
-  NodeStatus,
-  RingAnswer,
-  SlowOperation,
-  StatusAnswer,
-} from "../../shared/protocol/client-messages.ts";
+import type { CallerFields, SlowOperation } from "../../shared/protocol/answers/slowlog.ts";
+import type { NodeState, NodeStatus, StatusAnswer } from "../../shared/protocol/answers/status.ts";
+import type { RingAnswer } from "../../shared/protocol/answers/placement.ts";
 import { operationLines } from "./operations.ts";
 import {
   breakLines,

@@ -6,7 +6,7 @@
 
 import { KvError } from "../../shared/errors.ts";
 import { adviceFor, mayBeStopped } from "../../shared/model/unreachable.ts";
-import type { NodeStatus, StatusAnswer } from "../../shared/protocol/client-messages.ts";
+import type { NodeStatus, StatusAnswer } from "../../shared/protocol/answers/status.ts";
 import { secretText } from "../../shared/model/secret-problems.ts";
 import { countOf } from "./text.ts";
 import type { Obstacle, Problem } from "../../shared/protocol/problems.ts";

@@ -8,7 +8,7 @@
 import { KvError } from "../errors.ts";
 import { type AppIdentity, type AppTable, type Grant, type Identity, tokenLabel } from "../model/applications.ts";
 import { checkOperation } from "./applications/boundary.ts";
-import type { CallerFields } from "./client-messages.ts";
+import type { CallerFields } from "./answers/slowlog.ts";
 import type { Fields } from "./fields.ts";
 import type { Port } from "./roles.ts";
 import { refusalOfOldClient } from "./version.ts";

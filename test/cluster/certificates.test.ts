@@ -8,7 +8,7 @@ import { connect as connectTls } from "node:tls";
 import { expect, onTestFinished, test } from "vitest";
 import { connect } from "../../shared/client/client.ts";
 import type { TlsMaterial } from "../../shared/net/sockets.ts";
-import type { StatusAnswer } from "../../shared/protocol/client-messages.ts";
+import type { StatusAnswer } from "../../shared/protocol/answers/status.ts";
 import { DAY_MS, materialFor, MountedSecret, sign } from "../support/dated-certificates.ts";
 import { longTest } from "../support/long.ts";
 import { PATIENT, PATIENT_FLAGS } from "../support/patient.ts";

@@ -7,7 +7,7 @@ import { connect } from "../../shared/client/client.ts";
 import { openSession } from "../../shared/client/connection/session.ts";
 import { SLOTS } from "../../shared/limits.ts";
 import { slotOf } from "../../shared/model/hash.ts";
-import type { NodeStatus } from "../../shared/protocol/client-messages.ts";
+import type { NodeStatus } from "../../shared/protocol/answers/status.ts";
 import type { NodeId } from "../../shared/model/record.ts";
 import { openDiskEngine } from "../../storage-node/engine/disk-engine.ts";
 import { PATIENT } from "../support/patient.ts";

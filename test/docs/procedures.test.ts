@@ -6,7 +6,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { open } from "../../coordinator/embedded/embedded.ts";
-import type { StatusAnswer } from "../../shared/protocol/client-messages.ts";
+import type { StatusAnswer } from "../../shared/protocol/answers/status.ts";
 import { Authority } from "../support/certificates.ts";
 import { longTest } from "../support/long.ts";
 import { PATIENT } from "../support/patient.ts";

@@ -2,7 +2,7 @@
 // and batches, so that a slot of 200 keys moves like one of 20,000.
 import { afterEach, expect, test } from "vitest";
 import { slotOf } from "../../shared/model/hash.ts";
-import type { NodeStatus } from "../../shared/protocol/client-messages.ts";
+import type { NodeStatus } from "../../shared/protocol/answers/status.ts";
 import { SEED } from "../support/seed.ts";
 import { simulateSlots, simulateThresholds } from "./mutants/switches.ts";
 import { constantId } from "./mutants/thresholds.ts";

@@ -18,7 +18,7 @@ import { parseAddress } from "../../../shared/model/address.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { asTyped } from "../../../shared/process/command-line.ts";
 import { onStopSignal } from "../../../shared/process/signals.ts";
-import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
+import type { StatusAnswer } from "../../../shared/protocol/answers/status.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { rmSync } from "../../../shared/process/stat-calls.ts";
 import { hasColors } from "../../shell/io/output.ts";

@@ -12,7 +12,7 @@ import type { Session } from "../../../shared/client/connection/session.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { SLOTS } from "../../../shared/limits.ts";
 import { EMBEDDED_MARKER, GROWN_MARKER } from "../../../shared/process/data-directory.ts";
-import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
+import type { StatusAnswer } from "../../../shared/protocol/answers/status.ts";
 import type { OperationStatus } from "../../../shared/protocol/answers/rebalance.ts";
 import { progressBar } from "../../shell/io/progress-bar.ts";
 import { progressText } from "../../shell/operations.ts";

@@ -12,7 +12,7 @@ import { openSession, type Session } from "../../../shared/client/connection/ses
 import { retryTransient } from "../../../shared/client/requests/retries/retry-transient.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { openLog } from "../../../shared/process/log.ts";
-import type { NodeState, NodeStatus } from "../../../shared/protocol/client-messages.ts";
+import type { NodeState, NodeStatus } from "../../../shared/protocol/answers/status.ts";
 import type { OperationStatus } from "../../../shared/protocol/answers/rebalance.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { parseAddress } from "../../../shared/model/address.ts";

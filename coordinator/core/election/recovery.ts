@@ -19,7 +19,7 @@ import {
 import { VOTERS_MAX } from "../../../shared/limits.ts";
 import type { Ballot, OwnerId } from "../../../shared/model/record.ts";
 import { newestState, type RespondingNode } from "../../diagnosis/survey.ts";
-import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
+import type { StatusAnswer } from "../../../shared/protocol/answers/status.ts";
 import type { Answer } from "../replicas/link.ts";
 
 /** The lost voters may have held elections that the others never saw. */

@@ -18,7 +18,7 @@
 import { all, type Coroutine, type Future, gather, run, sleep, wait } from "../coroutine.ts";
 import { SLOTS } from "../../../shared/limits.ts";
 import type { OpResult } from "../../../shared/protocol/node-messages.ts";
-import type { PurgeDelay } from "../../../shared/protocol/usage-messages.ts";
+import type { PurgeDelay } from "../../../shared/protocol/answers/status.ts";
 import { compare, highest, type Version, ZERO } from "../../../shared/model/record.ts";
 import type { Journals } from "../transactions/journals.ts";
 import { digestsAgree, PendingDigests } from "../rebalance/digests.ts";

@@ -10,13 +10,8 @@ import { type HistogramSnapshot, LatencyHistogram } from "../../../shared/metric
 import { SLOW_LOG_MAX, SLOW_MS } from "../../../shared/limits.ts";
 import { INTERVAL_MS, intervalOf, MINUTE_INTERVALS, Traffic } from "../../../shared/metrics/traffic.ts";
 import { AppTable } from "../../../shared/model/applications.ts";
-import type {
-  BatchableRequest,
-  CallerFields,
-  OperationMetrics,
-  OperationWindow,
-  SlowOperation,
-} from "../../../shared/protocol/client-messages.ts";
+import type { BatchableRequest, OperationMetrics, OperationWindow } from "../../../shared/protocol/client-messages.ts";
+import type { CallerFields, SlowOperation } from "../../../shared/protocol/answers/slowlog.ts";
 import { DATA_NAMES, type Level } from "../../../shared/protocol/operations.ts";
 import type { ClientNumber, Timing } from "../sequencer/operation.ts";
 

@@ -8,14 +8,8 @@
 // If the folders are too many for that, reading ends early, and only precise ones are listed.
 
 import { USAGE_EXACT_WORK, USAGE_FOLDERS_MAX, USAGE_WORK_MAX } from "../../../shared/limits.ts";
-import {
-  largestFirst,
-  type MeasureResult,
-  type Size,
-  type SizeRow,
-  type UsageEntry,
-  workOf,
-} from "../../../shared/protocol/usage-messages.ts";
+import { largestFirst, type MeasureResult, type SizeRow, workOf } from "../../../shared/protocol/usage-messages.ts";
+import type { Size, UsageEntry } from "../../../shared/protocol/answers/usage.ts";
 
 const ROUND_SLOTS = 32;
 /** Fewer rounds say too little about the variance. */

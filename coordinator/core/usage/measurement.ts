@@ -8,7 +8,8 @@
 import { KvError } from "../../../shared/errors.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { Cursor } from "../../../shared/protocol/node-messages.ts";
-import type { MeasureResult, Size } from "../../../shared/protocol/usage-messages.ts";
+import type { MeasureResult } from "../../../shared/protocol/usage-messages.ts";
+import type { Size } from "../../../shared/protocol/answers/usage.ts";
 import { all, type Coroutine, run, sleep, wait } from "../coroutine.ts";
 import { askNodes, sizesIn, slotSizes } from "../rebalance/slot-sizes.ts";
 import type { Peer } from "../replicas/peers.ts";

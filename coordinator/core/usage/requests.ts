@@ -9,13 +9,8 @@ import { hottest } from "../../../shared/metrics/traffic.ts";
 import type { Application, Grant } from "../../../shared/model/applications.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { RequestOf } from "../../../shared/protocol/operations.ts";
-import type {
-  AppStats,
-  AppStatsAnswer,
-  HotKey,
-  HotKeysAnswer,
-  TrafficReport,
-} from "../../../shared/protocol/usage-messages.ts";
+import type { AppStats, AppStatsAnswer, HotKey, HotKeysAnswer } from "../../../shared/protocol/answers/usage.ts";
+import type { TrafficReport } from "../../../shared/protocol/usage-messages.ts";
 import { all, type Coroutine, run, wait } from "../coroutine.ts";
 import type { Metrics } from "../requests/metrics.ts";
 import type { Epoch } from "../epoch.ts";

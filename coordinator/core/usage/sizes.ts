@@ -16,7 +16,7 @@ import { parentOf } from "../../../shared/model/folders.ts";
 import { equal, type Version } from "../../../shared/model/record.ts";
 import * as field from "../../../shared/protocol/fields.ts";
 import type { RequestOf } from "../../../shared/protocol/operations.ts";
-import type { AppSize, UsageAnswer } from "../../../shared/protocol/usage-messages.ts";
+import type { AppSize, UsageAnswer } from "../../../shared/protocol/answers/usage.ts";
 import { type Coroutine, type Future, gather, run, wait } from "../coroutine.ts";
 import type { Epoch } from "../epoch.ts";
 import { Permits } from "../permits.ts";

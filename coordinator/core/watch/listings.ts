@@ -7,7 +7,7 @@
 import { KvError } from "../../../shared/errors.ts";
 import { APP_PURGE_DELAY_MS_MAX, PURGE_DELAY_MS_MAX } from "../../../shared/limits.ts";
 import { compare, type Version } from "../../../shared/model/record.ts";
-import type { PurgeDelay } from "../../../shared/protocol/usage-messages.ts";
+import type { PurgeDelay } from "../../../shared/protocol/answers/status.ts";
 import type { Leader } from "../leader.ts";
 import type { Watcher } from "./outlet.ts";
 import { canResume } from "./timelines.ts";

@@ -5,7 +5,7 @@
 
 import type { FastifyRequest } from "fastify";
 import { wallClockMs } from "../../../shared/process/clock.ts";
-import type { AppStats, HotKeysAnswer } from "../../../shared/protocol/usage-messages.ts";
+import type { AppStats, HotKeysAnswer } from "../../../shared/protocol/answers/usage.ts";
 import { HELLO } from "../../../shared/protocol/version.ts";
 import type { Backend } from "../backend.ts";
 import { appOf, isReadOnly } from "../callers.ts";

@@ -4,13 +4,14 @@
 // as the OpenAPI document. It works without scripts.
 
 import { ERRORS, KvError } from "../../../shared/errors.ts";
-import { ref } from "../answers.ts";
+import { ref } from "../../../shared/protocol/answers/schema.ts";
 import { problemOf } from "../error-answers.ts";
 import { PAGE_HEADERS } from "../console/page.ts";
 import { curlOf, exampleOf, exampleRequest } from "./examples.ts";
 import { openApi } from "./openapi.ts";
 import type { Route } from "../routes.ts";
-import type { Properties, Schema } from "../schemas.ts";
+import type { Properties } from "../schemas.ts";
+import type { Schema } from "../../../shared/protocol/answers/schema.ts";
 
 /** A placeholder, replaced with the origin of each request. */
 const ORIGIN = "http://localhost:8001";

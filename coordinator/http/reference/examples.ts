@@ -3,7 +3,7 @@
 
 import { ANSWERS, type AnswerName } from "../answers.ts";
 import type { Route } from "../routes.ts";
-import type { Schema } from "../schemas.ts";
+import type { Schema } from "../../../shared/protocol/answers/schema.ts";
 
 /** Example values by field name. Other fields get the simplest value of their schema. */
 const VALUES: Readonly<Record<string, unknown>> = {

@@ -1,9 +1,10 @@
 // Generates the OpenAPI document from the routes that serve the requests, so both always agree.
 import { STATUS_CODES } from "node:http";
-import { ANSWERS, ref } from "../answers.ts";
+import { ANSWERS } from "../answers.ts";
+import { ref } from "../../../shared/protocol/answers/schema.ts";
 import { exampleOf } from "./examples.ts";
 import { parametersOf, type AnswerForm, type Route } from "../routes.ts";
-import { KEY, TEXT, type Schema } from "../schemas.ts";
+import { KEY, TEXT, type Schema } from "../../../shared/protocol/answers/schema.ts";
 
 const PROBLEM_CONTENT = { "application/problem+json": { schema: ref("Problem") } };
 

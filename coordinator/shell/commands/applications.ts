@@ -6,7 +6,8 @@
 
 import { KvError } from "../../../shared/errors.ts";
 import type { AppStatus, NewTokenAnswer } from "../../../shared/protocol/answers/applications.ts";
-import { appNamed, appRows, type AppRow } from "../../../shared/protocol/applications/app-rows.ts";
+import { appNamed, appRows } from "../../../shared/protocol/applications/app-rows.ts";
+import type { AppRow } from "../../../shared/protocol/answers/applications.ts";
 import type { Arguments, ArgumentSpec, CommandSpec, Reply, ShellContext } from "../command.ts";
 import { throwIfCancelled } from "../failure.ts";
 import { required, withoutId } from "../parse.ts";

@@ -7,11 +7,10 @@ import type {
   ClientStatus,
   CoordinatorMessage,
   MetricsAnswer,
-  NodeStatus,
   OperationWindow,
   StatsAnswer,
-  StatusAnswer,
 } from "../../../shared/protocol/client-messages.ts";
+import type { NodeStatus, StatusAnswer } from "../../../shared/protocol/answers/status.ts";
 import type { CommandSpec, ShellContext } from "../command.ts";
 import { numberOption, withoutId } from "../parse.ts";
 import {

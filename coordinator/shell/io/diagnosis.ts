@@ -4,7 +4,7 @@ import { type ErrorCode, KvError } from "../../../shared/errors.ts";
 import { UNKNOWN_SETUP } from "../../diagnosis/commands.ts";
 import { explain, type Explanation } from "../../diagnosis/explain.ts";
 import type { Diagnosis, ShellOptions } from "./options.ts";
-import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
+import type { StatusAnswer } from "../../../shared/protocol/answers/status.ts";
 
 const WITHOUT_LEADER: ReadonlySet<ErrorCode> = new Set(["NO_LEADER", "NOT_LEADER", "NO_CLUSTER"] as const);
 

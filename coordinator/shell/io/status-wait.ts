@@ -6,7 +6,7 @@ import type { Session } from "../../../shared/client/connection/session.ts";
 import { isRetryable } from "../../../shared/client/requests/retries/retry-transient.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
-import type { NodeStatus, StatusAnswer } from "../../../shared/protocol/client-messages.ts";
+import type { NodeStatus, StatusAnswer } from "../../../shared/protocol/answers/status.ts";
 import { facts, STEADY_MS, StopCheck, type Verdict } from "../stop-check.ts";
 import { escaped } from "../text.ts";
 import type { CoordinatorConnection } from "./connection.ts";

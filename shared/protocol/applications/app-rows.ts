@@ -3,24 +3,8 @@
 
 import { KvError } from "../../errors.ts";
 import { checkName } from "../../model/applications.ts";
-import type { AppStatus } from "../answers/applications.ts";
+import type { AppRow, AppRows } from "../answers/applications.ts";
 import type { AnswerTo, CoordinatorMessage } from "../client-messages.ts";
-
-/** A figure is null if it is not known. */
-export interface AppRow extends AppStatus {
-  readonly keys: number | null;
-  readonly bytes: number | null;
-  /** False if the size is an estimate, or not known. */
-  readonly exact: boolean;
-  readonly writesPerSecond: number | null;
-  readonly readsPerSecond: number | null;
-}
-
-export interface AppRows {
-  readonly apps: readonly AppRow[];
-  /** What is missing in the figures. */
-  readonly notes?: readonly string[];
-}
 
 interface Leader {
   call<Op extends CoordinatorMessage["op"]>(message: CoordinatorMessage & { readonly op: Op }): Promise<AnswerTo<Op>>;

@@ -6,7 +6,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { connect } from "../../../shared/client/client.ts";
-import type { NodeStatus } from "../../../shared/protocol/client-messages.ts";
+import type { NodeStatus } from "../../../shared/protocol/answers/status.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { until } from "../../support/polling.ts";
 import type { ClusterProcess } from "../../support/processes/cluster-process.ts";

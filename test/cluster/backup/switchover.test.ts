@@ -9,7 +9,7 @@ import { programEnv } from "../../support/processes/node-process.ts";
 import { startCluster, type TestCluster } from "../../support/test-cluster.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
-import type { FollowerStatus } from "../../../shared/protocol/client-messages.ts";
+import type { FollowerStatus } from "../../../shared/protocol/answers/status.ts";
 import { longTest } from "../../support/long.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { slowLink } from "../../support/slow-link.ts";

@@ -3,7 +3,7 @@
 import { execFile } from "node:child_process";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
+import type { StatusAnswer } from "../../../shared/protocol/answers/status.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { soon, until } from "../../support/polling.ts";
 import { closeEverything, expectKept, fill, loadOn } from "../../support/processes/cluster-checks.ts";

@@ -2,7 +2,7 @@
 // readable afterwards, and every key must be linearizable.
 import { afterEach, describe, expect, test } from "vitest";
 import type { NodeId } from "../../../shared/model/record.ts";
-import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
+import type { StatusAnswer } from "../../../shared/protocol/answers/status.ts";
 import { until } from "../../support/polling.ts";
 import {
   closeEverything,

@@ -4,7 +4,7 @@
 // Any process may be slow, and so any coordinator may lead. The oracles therefore demand only what
 // must hold eventually, or never.
 import assert from "node:assert/strict";
-import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
+import type { StatusAnswer } from "../../../shared/protocol/answers/status.ts";
 import type { Reason } from "./causes.ts";
 import { eventually, inTime, WAIT_MS } from "./patience.ts";
 import { type Cause, COORDINATORS, type Member, MEMBERS, membersOf, type Node } from "./program.ts";

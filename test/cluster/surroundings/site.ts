@@ -6,7 +6,7 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
+import type { StatusAnswer } from "../../../shared/protocol/answers/status.ts";
 import { LogPipe } from "../../support/processes/log-pipe.ts";
 import { type Ended, killProcess, type NodeProcess, startProgram } from "../../support/processes/node-process.ts";
 import { Network } from "./network.ts";

@@ -4,7 +4,7 @@ import path from "node:path";
 import { expect, test } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
-import type { NodeStatus, StatusAnswer } from "../../../shared/protocol/client-messages.ts";
+import type { NodeStatus, StatusAnswer } from "../../../shared/protocol/answers/status.ts";
 import { LONG } from "../../support/long.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { until } from "../../support/polling.ts";

@@ -6,7 +6,7 @@ import path from "node:path";
 import { expect, test } from "vitest";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import { VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
-import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
+import type { StatusAnswer } from "../../../shared/protocol/answers/status.ts";
 import { ask } from "../../coordinator/redis/talk.ts";
 import { LONG, longTest } from "../../support/long.ts";
 import { PATIENT } from "../../support/patient.ts";

@@ -1,7 +1,7 @@
 // E8 on the real engine: expiry keeps up with puts, at half of their highest rate and at all of it.
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "vitest";
-import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
+import type { StatusAnswer } from "../../../shared/protocol/answers/status.ts";
 import { longTest, variants } from "../../support/long.ts";
 import { freePort } from "../../support/ports.ts";
 import { data, opened, useDataDirectories } from "./folders.ts";

@@ -7,7 +7,7 @@ import { LeaderFinder } from "../../../shared/client/connection/leader-finder.ts
 import { openSession } from "../../../shared/client/connection/session.ts";
 import { FOLLOWERS_WAIT_MS } from "../../../shared/limits.ts";
 import { timeSource } from "../../../shared/process/time-source.ts";
-import type { FollowerStatus } from "../../../shared/protocol/client-messages.ts";
+import type { FollowerStatus } from "../../../shared/protocol/answers/status.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { soon } from "../../support/polling.ts";
 import { freePort } from "../../support/ports.ts";

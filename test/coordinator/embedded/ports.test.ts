@@ -5,7 +5,7 @@ import { connect } from "../../../shared/client/client.ts";
 import { readClusterFile } from "../../../shared/client/connection/cluster-file.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import { EMBEDDED_NODE } from "../../../shared/net/inside.ts";
-import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
+import type { StatusAnswer } from "../../../shared/protocol/answers/status.ts";
 import { Authority } from "../../support/certificates.ts";
 import { readExposition } from "../../support/exposition-check.ts";
 import { PATIENT } from "../../support/patient.ts";

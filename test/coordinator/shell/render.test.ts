@@ -12,7 +12,7 @@ import {
 import { nodeDetailLines, ringLines, slowLines, statusLines } from "../../../coordinator/shell/render.ts";
 import { BANNER, commandHelpLines, helpLines, usageLine } from "../../../coordinator/shell/command.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
-import type { NodeStatus } from "../../../shared/protocol/client-messages.ts";
+import type { NodeStatus } from "../../../shared/protocol/answers/status.ts";
 import type { OperationStatus } from "../../../shared/protocol/answers/rebalance.ts";
 import { FakeCluster } from "./fake-cluster.ts";
 import { simulateSlots } from "../../simulation/mutants/switches.ts";

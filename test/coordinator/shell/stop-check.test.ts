@@ -3,7 +3,7 @@ import { STEADY_MS, StopCheck } from "../../../coordinator/shell/stop-check.ts";
 import type { Session } from "../../../shared/client/connection/session.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { TOKEN_REFUSED, unreachedText } from "../../../shared/model/unreachable.ts";
-import type { NodeStatus, StatusAnswer } from "../../../shared/protocol/client-messages.ts";
+import type { NodeStatus, StatusAnswer } from "../../../shared/protocol/answers/status.ts";
 import type { OperationStatus } from "../../../shared/protocol/answers/rebalance.ts";
 import { FakeCluster } from "./fake-cluster.ts";
 import { type Printed, runWords } from "./run-shell.ts";

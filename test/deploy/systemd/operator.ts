@@ -3,7 +3,7 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { expect } from "vitest";
-import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
+import type { StatusAnswer } from "../../../shared/protocol/answers/status.ts";
 import { soon } from "../../support/polling.ts";
 import { blockWith } from "../services.ts";
 import { copyTo, locally, type Machine, MACHINES, on, rig } from "./machines.ts";

@@ -3,7 +3,7 @@
 // Time is scaled: tombstones last for seconds, and small, slow pages stand for a large store.
 import { OneOffBackup } from "../../../coordinator/backup/one-off.ts";
 import type { KvError } from "../../../shared/errors.ts";
-import type { PurgeDelay } from "../../../shared/protocol/usage-messages.ts";
+import type { PurgeDelay } from "../../../shared/protocol/answers/status.ts";
 import { constantId } from "../mutants/thresholds.ts";
 import { finderOf, MemorySink } from "../workloads/memory-sink.ts";
 import { appHello } from "../workloads/tokens.ts";

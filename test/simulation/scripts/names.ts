@@ -1,5 +1,5 @@
 // Scripted scenarios for names that lead to the wrong process for a while (V9).
-import type { NodeStatus } from "../../../shared/protocol/client-messages.ts";
+import type { NodeStatus } from "../../../shared/protocol/answers/status.ts";
 import { restartAt } from "./addresses.ts";
 import { A, B, C, FIRST, KEY, resultOf, type ScriptedCluster, type Scripts, SECOND } from "./script.ts";
 

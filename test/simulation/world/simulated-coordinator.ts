@@ -12,7 +12,7 @@ import type { Maintenance } from "../../../coordinator/core/leader.ts";
 import type { OwnerId } from "../../../shared/model/record.ts";
 import { VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
 import type { Alone } from "../../../coordinator/core/alone.ts";
-import type { CoordinatorRole } from "../../../shared/protocol/client-messages.ts";
+import type { CoordinatorRole } from "../../../shared/protocol/answers/status.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import { CLOSE_MS, guarded, seededToken } from "./app-tokens.ts";
 import type { Connection, Message, Network } from "./network.ts";

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import fs from "node:fs";
 import path from "node:path";
 import type { TlsMaterial } from "../../../shared/net/sockets.ts";
-import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
+import type { StatusAnswer } from "../../../shared/protocol/answers/status.ts";
 import { type Authority, materialOf } from "../certificates.ts";
 import { PATIENT_FLAGS } from "../patient.ts";
 import { soon } from "../polling.ts";

@@ -1,6 +1,6 @@
 // What `nodes`, the log and a waiting coordinator say about a process that is not reached.
 import { expect, test } from "vitest";
-import type { NodeStatus } from "../../../../shared/protocol/client-messages.ts";
+import type { NodeStatus } from "../../../../shared/protocol/answers/status.ts";
 import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 import { A, B, C, FIRST, SECOND } from "../../../simulation/scripts/script.ts";
 import { addMembers } from "../../../simulation/world/members.ts";

@@ -1,5 +1,5 @@
 import { beforeAll, expect, test } from "vitest";
-import type { SlowOperation } from "../../../../shared/protocol/client-messages.ts";
+import type { SlowOperation } from "../../../../shared/protocol/answers/slowlog.ts";
 import { SCANS_MAX, SLOW_LOG_MAX } from "../../../../shared/limits.ts";
 import { World } from "../../../simulation/world/world.ts";
 import { simulateSlots } from "../../../simulation/mutants/switches.ts";

@@ -8,7 +8,7 @@ import { USAGE_FOLDERS_MAX } from "../../../../shared/limits.ts";
 import { allSlots, PARTITIONED_SEED_MIN, slotOf } from "../../../../shared/model/hash.ts";
 import { type Incarnation, utf8Bytes } from "../../../../shared/model/record.ts";
 import type { Cursor } from "../../../../shared/protocol/node-messages.ts";
-import type { Size } from "../../../../shared/protocol/usage-messages.ts";
+import type { Size } from "../../../../shared/protocol/answers/usage.ts";
 import { measure } from "../../../../storage-node/core/measure.ts";
 import { MemoryDisk, MemoryEngine } from "../../../support/engine/memory-engine.ts";
 import { LONG } from "../../../support/long.ts";

@@ -3,7 +3,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { USAGES_MAX, USAGES_WAITING_MAX } from "../../../../shared/limits.ts";
 import { utf8Bytes } from "../../../../shared/model/record.ts";
-import type { AppStatsAnswer, UsageAnswer } from "../../../../shared/protocol/usage-messages.ts";
+import type { AppStatsAnswer, UsageAnswer } from "../../../../shared/protocol/answers/usage.ts";
 import { A, B, C, ScriptedCluster, step, writes } from "../../../simulation/scripts/script.ts";
 import type { Message } from "../../../simulation/world/network.ts";
 import { LONG } from "../../../support/long.ts";
