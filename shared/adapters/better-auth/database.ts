@@ -5,7 +5,7 @@ import { KvError, withOutcome } from "../../errors.ts";
 import type { Fields } from "../../json.ts";
 import { DEADLINE_MS_DEFAULT } from "../../limits.ts";
 import type { KvClient } from "../../client/client.ts";
-import { inQueue } from "../../client/requests/queues/limiter.ts";
+import { NamedQueues } from "../../client/requests/queues/limiter.ts";
 import { RUNS_MAX, type TransactionOptions } from "../../client/transactions/run-transaction.ts";
 import type { Transaction } from "../../client/transactions/transaction.ts";
 import { TAKES_NO_TURNS } from "../../client/transactions/turn.ts";
@@ -49,6 +49,7 @@ class LateChildError extends KvError {
 export class Database implements Statements {
   readonly #kv: KvClient;
   readonly #tables: ReadonlyMap<string, AuthTable>;
+  readonly #queues = new NamedQueues();
 
   constructor(kv: KvClient, models: readonly Model[]) {
     this.#kv = kv;
@@ -78,7 +79,7 @@ export class Database implements Statements {
         // The updates of a record, such as a rate limit, are queued: all but one would conflict.
         const queue = { name: `${model}:${batch[0]?.id}`, runningMax: 1 };
         const { count, first } = await (change.patch && !change.isCascade
-          ? inQueue(this, queue, PATIENCE, commit)
+          ? this.#queues.run(queue, PATIENCE, commit)
           : commit());
         if (outer && count > 0) outer.hasEffect = true;
         total.count += count;

@@ -13,6 +13,11 @@ import { ChangeFeed, type FeedListener, type ReachedCursor } from "../watches/ch
 import { LiveProgress } from "../watches/live-progress.ts";
 import { type KeyState, stateOf } from "./snapshot.ts";
 
+export interface FeedHost extends ClientInternals {
+  /** By the client's prefix and the folder. */
+  readonly cutFeeds: Map<string, CutFeed>;
+}
+
 export interface Reader {
   changed(state: KeyState): void;
   /** @param error Undefined if the leader still answers. */
@@ -25,8 +30,6 @@ export interface Reader {
  * since its cut.
  */
 const FOLDER = /^(?:[^:~]*:definition~|[^:~]*:[^:~]*:(?=record:|\w+\.\d+:)|[^:~/]*[:~/]?)/;
-/** By connection, because an application may call `prefix` for each request. */
-const FEEDS = new WeakMap<object, Map<string, CutFeed>>();
 
 /** Also for the prefix of a scan. A client whose own prefix has a `~` sees only one partition. */
 export function folderOf({ finder, prefix }: ClientInternals, key: string): string {
@@ -55,11 +58,11 @@ export class CutFeed implements FeedListener {
   #state: "new" | "live" | "ended" = "new";
 
   /** The feed ends when its last reader leaves. */
-  static join(internals: ClientInternals, folder: string, reader: Reader): CutFeed {
-    const feeds = FEEDS.get(internals.finder) ?? new Map<string, CutFeed>();
+  static join(internals: FeedHost, folder: string, reader: Reader): CutFeed {
+    const feeds = internals.cutFeeds;
     const name = JSON.stringify([internals.prefix, folder]);
     const feed = feeds.get(name) ?? new CutFeed(internals, folder, () => feeds.delete(name));
-    FEEDS.set(internals.finder, feeds.set(name, feed));
+    feeds.set(name, feed);
     feed.follow(reader, new Set());
     return feed;
   }

@@ -11,8 +11,7 @@ import { monotonicMs } from "../../process/clock.ts";
 import { quotedKey } from "../../text.ts";
 import type { Client } from "../collections/store/client.ts";
 import { CallDeadline } from "../connection/takeover-signs.ts";
-import type { ClientInternals } from "../requests/client-internals.ts";
-import { CutFeed, folderOf, type Reader, subjectOf } from "./cut-feed.ts";
+import { CutFeed, type FeedHost, folderOf, type Reader, subjectOf } from "./cut-feed.ts";
 import { QUORUM, type ReadLog, RunReads, stateOfEntry } from "./run-reads.ts";
 import { bytesOf, type KeySet, type KeyState, Snapshot } from "./snapshot.ts";
 
@@ -48,13 +47,13 @@ class Copy {
 
 export class ReadCopy implements Reader {
   readonly #client: Client;
-  readonly #internals: ClientInternals;
+  readonly #internals: FeedHost;
   readonly #signal: AbortSignal;
   readonly #wake: () => void;
   #copy = new Copy();
 
   /** @param wake Called when the last result may be out of date. */
-  constructor(client: Client, internals: ClientInternals, signal: AbortSignal, wake: () => void) {
+  constructor(client: Client, internals: FeedHost, signal: AbortSignal, wake: () => void) {
     this.#client = client;
     this.#internals = internals;
     this.#signal = signal;

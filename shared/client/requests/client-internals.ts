@@ -3,11 +3,13 @@ import type { CloseGate } from "./close-gate.ts";
 import type { LeaderFinder } from "../connection/leader-finder.ts";
 import type { OperationRunner } from "./operation.ts";
 import type { OwnedWatches } from "./owned-watches.ts";
+import type { NamedQueues } from "./queues/limiter.ts";
 
 export interface ClientInternals {
   readonly finder: LeaderFinder;
   readonly runner: OperationRunner;
   readonly gate: CloseGate;
+  readonly queues: NamedQueues;
   readonly watches: OwnedWatches;
   readonly timeoutMs: number;
   /** Undefined if that is the default, which a takeover postpones (C22). */

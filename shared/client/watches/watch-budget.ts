@@ -3,17 +3,8 @@
 //
 // Beyond the budget, the watches that hold more than an equal share pause. The others can together
 // hold one more budget at most.
-import type { LeaderFinder } from "../connection/leader-finder.ts";
 
 const BYTES_MAX = 64 * 1024 * 1024;
-
-const BUDGETS = new WeakMap<LeaderFinder, WatchBudget>();
-
-export function budgetOf(finder: LeaderFinder): WatchBudget {
-  const budget = BUDGETS.get(finder) ?? new WatchBudget();
-  BUDGETS.set(finder, budget);
-  return budget;
-}
 
 export class WatchBudget {
   readonly #held = new Map<object, number>();

@@ -15,7 +15,7 @@ import type { LeaderFinder } from "../connection/leader-finder.ts";
 import type { WatchOptions } from "../values/options.ts";
 import { type ReadyInChange, readyInChange } from "./ready-in-change.ts";
 import { UncoveredChanges } from "./uncovered.ts";
-import { budgetOf, type WatchBudget } from "./watch-budget.ts";
+import type { WatchBudget } from "./watch-budget.ts";
 
 /** One change of a key. */
 export interface Change {
@@ -95,12 +95,12 @@ export class Watch implements AsyncIterable<Change>, Disposable {
    * @param closed Called once, at the end.
    */
   constructor(
-    finder: LeaderFinder,
+    { finder, watchBudget }: { readonly finder: LeaderFinder; readonly watchBudget: WatchBudget },
     { prefix = "", since, signal }: WatchOptions,
     clientPrefix: string,
     closed: () => void,
   ) {
-    this.#budget = budgetOf(finder);
+    this.#budget = watchBudget;
     this.#closed = closed;
     this.#cursor = since === "now" ? undefined : since;
     this.#present = since === undefined ? new Map() : undefined;

@@ -15,7 +15,6 @@ import { type DecodedPage, type PageOptions, readPage, recordsOf } from "../quer
 import type { Queries, Query } from "../queries/queries.ts";
 import { prefixOf } from "../queries/ranges.ts";
 import type { Store } from "../store/store.ts";
-import { inQueue } from "../../requests/queues/limiter.ts";
 import { SharedFeed, type Subscriber } from "./shared-feed.ts";
 import { subjectOfRecord, subjectsOfQuery } from "./subjects.ts";
 
@@ -137,7 +136,7 @@ class LiveList extends LiveLoop<RecordPage<Fields>> implements Subscriber {
   }
 
   #readInQueue(queue: typeof FIRST_PAGES, outageMs: number): Promise<RecordPage<Fields> | undefined> {
-    return inQueue(this.#store.internals.finder, queue, { ...this.untilClosed, outageMs }, () =>
+    return this.#store.internals.queues.run(queue, { ...this.untilClosed, outageMs }, () =>
       this.#tenantFeed.logging((changed) => this.#read(changed)),
     );
   }

@@ -14,23 +14,22 @@ export interface Patience extends Deadline {
   readonly outageMs: number;
 }
 
-/** By connection, because an application may call `prefix` and `collection` for each request. */
-const QUEUES = new WeakMap<object, Map<string, Limiter>>();
+/** Limiters by name. Each only exists while it has writes. */
+export class NamedQueues {
+  readonly #limiters = new Map<string, Limiter>();
 
-/** Runs a write in a named queue, which only exists while it has writes. */
-export async function inQueue<Result>(
-  connection: object,
-  { name, runningMax }: { readonly name: string; readonly runningMax: number },
-  patience: Patience,
-  write: () => Promise<Result>,
-): Promise<Result> {
-  const queues = QUEUES.get(connection) ?? new Map<string, Limiter>();
-  const limiter = queues.get(name) ?? new Limiter(runningMax);
-  QUEUES.set(connection, queues.set(name, limiter));
-  try {
-    return await limiter.run(patience, write);
-  } finally {
-    if (queues.get(name)?.isIdle) queues.delete(name);
+  async run<Result>(
+    { name, runningMax }: { readonly name: string; readonly runningMax: number },
+    patience: Patience,
+    write: () => Promise<Result>,
+  ): Promise<Result> {
+    const limiter = this.#limiters.get(name) ?? new Limiter(runningMax);
+    this.#limiters.set(name, limiter);
+    try {
+      return await limiter.run(patience, write);
+    } finally {
+      if (this.#limiters.get(name)?.isIdle) this.#limiters.delete(name);
+    }
   }
 }
 
