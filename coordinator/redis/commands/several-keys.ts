@@ -6,9 +6,8 @@ import { CONCURRENT, conflictingKey, retryConflicts } from "../../../shared/clie
 import { checkKey } from "../../../shared/client/values/options.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
-import { isTooLarge } from "../../../shared/protocol/atomic.ts";
 import type { Args } from "../arguments.ts";
-import { CONTENDED, RUNS_MAX, type Target, valueOf } from "../keyspace/optimistic.ts";
+import { adviseIfTooLarge, CONTENDED, markIfTooLarge, RUNS_MAX, type Target, valueOf } from "../keyspace/optimistic.ts";
 import { forEachKey } from "../keyspace/snapshots.ts";
 import { encodeValue } from "../keyspace/values.ts";
 import { failedRead, inBatches, OK, writeFailureOf } from "../replies.ts";
@@ -64,12 +63,11 @@ export async function mset(args: Args, session: RedisSession): Promise<Reply> {
   }
   const atomic = kv.atomic();
   for (const [key, value] of values) atomic.put(key, encodeValue(value));
-  try {
-    await atomic.commit();
-    return OK;
-  } catch (error) {
-    throw isTooLarge(error) ? new KvError("TOO_LARGE", `${(error as KvError).message}. ${SPLIT}`) : error;
-  }
+  await atomic
+    .commit()
+    .catch(markIfTooLarge)
+    .catch((error: unknown) => adviseIfTooLarge(error, SPLIT));
+  return OK;
 }
 
 export async function del(args: Args, session: RedisSession): Promise<Reply> {

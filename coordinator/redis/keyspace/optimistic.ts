@@ -298,7 +298,7 @@ function tooLarge(limit: string): KvError {
 }
 
 /** Rethrows the error of a commit. Unlike a value that is too large, a transaction can be split. */
-function markIfTooLarge(error: unknown): never {
+export function markIfTooLarge(error: unknown): never {
   if (!isTooLarge(error)) throw error;
   throw new KvError("TOO_LARGE", (error as KvError).message, { exceedsTransaction: true });
 }
