@@ -1,6 +1,6 @@
 // Says in the shell of a standby when a node goes down or comes back. Only the leader watches the
 // nodes, so the shell polls it.
-import { setTimeout as sleep } from "node:timers/promises";
+import { sleepUnref } from "../../../shared/process/timers.ts";
 import type { CoordinatorConnection } from "./connection.ts";
 
 const POLL_MS = 2_000;
@@ -12,7 +12,9 @@ export async function* nodeNotices(
   signal: AbortSignal,
 ): AsyncGenerator<string> {
   const down = new Set<string>();
-  while (await sleep(POLL_MS, true, { signal, ref: false }).catch(() => false)) {
+  for (;;) {
+    await sleepUnref(POLL_MS, signal);
+    if (signal.aborted) return;
     // The shell reports a lost leader by itself.
     const answer = isStandby() ? await connection.call<"nodes">({ op: "nodes" }).catch(() => undefined) : undefined;
     for (const { id, address, state } of answer?.nodes ?? []) {
