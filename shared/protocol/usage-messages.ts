@@ -1,5 +1,5 @@
-// What the storage nodes measure for `usage`, `appstats` and `hotkeys`. answers/usage.ts has what the
-// leader makes of it.
+// What the storage nodes measure for `usage`, `appstats` and `hotkeys`. answers/usage.ts has what
+// the leader makes of it.
 
 import { compareKeys } from "../model/record.ts";
 
