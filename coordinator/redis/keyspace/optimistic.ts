@@ -21,7 +21,7 @@ import type { Args } from "../arguments.ts";
 import type { ConflictQueues } from "./conflict-queues.ts";
 import type { KeptCollections } from "./kept-collections.ts";
 import { type DataCommand, keysIn } from "../commands/data-command.ts";
-import { WorkingSet, KeyNotLoaded } from "./working-set.ts";
+import { WorkingSet, KEY_NOT_LOADED } from "./working-set.ts";
 import { failedRead } from "../replies.ts";
 import { RedisError, type Reply } from "../resp.ts";
 import type { Snapshots, Versions } from "./snapshots.ts";
@@ -123,7 +123,7 @@ export class RedisTransaction {
     try {
       return this.#runLoaded(command, args);
     } catch (error) {
-      if (!(error instanceof KeyNotLoaded)) throw error;
+      if (error !== KEY_NOT_LOADED) throw error;
     }
     await this.load(keysIn(args, command.keys).map((arg) => this.workingSet.keyOf(arg)));
     return this.#runLoaded(command, args);

@@ -11,8 +11,8 @@ import { Outbox } from "../pubsub/outbox.ts";
 import { RedisError, replyBytes } from "../resp.ts";
 import { type Expiry, type Item, type Type, typeOf, type Types, type Value } from "./values.ts";
 
-/** A command has read a key that is not in the working set yet. */
-export class KeyNotLoaded extends Error {}
+/** Nearly every command meets it once. A stack trace for each would be a tenth of the port's work. */
+export const KEY_NOT_LOADED = new Error("a command has read a key that is not in its working set");
 
 export const WRONG_TYPE = "WRONGTYPE Operation against a key holding the wrong kind of value";
 
@@ -39,11 +39,11 @@ export class WorkingSet {
     this.database = database;
   }
 
-  /** @throws KeyNotLoaded. Commands read before they write, so they can safely run again */
+  /** @throws KEY_NOT_LOADED. Commands read before they write, so they can safely run again */
   get(arg: Arg): Item | undefined {
     const key = this.keyOf(arg);
     const item = this.items.get(key);
-    if (item === undefined) throw new KeyNotLoaded(`${key} was not read`);
+    if (item === undefined) throw KEY_NOT_LOADED;
     if (!this.#changed.has(key)) this.read.add(key);
     return item ?? undefined;
   }
