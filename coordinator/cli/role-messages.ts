@@ -8,7 +8,7 @@ import { explain } from "../diagnosis/explain.ts";
 import { problemLines } from "../shell/problems.ts";
 
 /** @param own The address of this coordinator. */
-export function roleLines(change: RoleChange, own: string, setup: () => Setup): string[] {
+export async function roleLines(change: RoleChange, own: string, setup: () => Promise<Setup>): Promise<string[]> {
   switch (change.role) {
     case "new":
       return ["There are no nodes yet. Start one with ./node_server 5001, then type: addnode A 5001"];
@@ -17,7 +17,7 @@ export function roleLines(change: RoleChange, own: string, setup: () => Setup): 
     case "standby":
       return standbyLines(change);
     case "waiting":
-      return change.problems.length === 0 ? ["Waiting for an election."] : problemTexts(change.problems, setup());
+      return change.problems.length === 0 ? ["Waiting for an election."] : problemTexts(change.problems, await setup());
   }
 }
 

@@ -1,10 +1,12 @@
 // Finds out what only this machine knows for the commands of a diagnosis: whether `up` has started
-// the cluster, and where the directories of storage nodes are.
+// the cluster, where the directories of storage nodes are, and which of them are in use.
 
 import { readdirSync } from "node:fs";
 import path from "node:path";
 import { UP_DIRECTORY } from "../../shared/client/connection/default-cluster.ts";
 import { fieldsInFile } from "../../shared/process/data-directory.ts";
+import { recordedPid } from "../../shared/process/data-lock.ts";
+import { isLockedNow } from "../../shared/process/directory-lock.ts";
 import type { NodeDirectory, Setup, UpSetup } from "../diagnosis/commands.ts";
 import type { Flags } from "./flags.ts";
 import { commandText, type Program } from "./up/child-process.ts";
@@ -16,16 +18,25 @@ const ENTRIES_MAX = 1_000;
 type SetupFlags = Pick<Flags, "connect" | "clusterFile" | "clusterFileGiven" | "securityArguments">;
 
 /** @param fileOfUp The cluster file, if `up` has started the cluster. */
-export function setupOf(flags: SetupFlags, fileOfUp: string | undefined): Setup {
+export async function setupOf(flags: SetupFlags, fileOfUp: string | undefined): Promise<Setup> {
   const up = fileOfUp === undefined ? undefined : upSetupOf(path.dirname(fileOfUp));
   const clusterFile = flags.clusterFileGiven ? ["--cluster-file", flags.clusterFile] : [];
+  const found = [...directoriesByHand(), ...(fileOfUp === undefined ? [] : directoriesIn(path.dirname(fileOfUp)))];
   return {
     command: (program, args) => commandText(program, [...args, ...accessOptions(program, args[0], flags)]),
     connect: flags.connect ? ["--connect", flags.connect.join(",")] : clusterFile,
     clusterFile,
-    directories: [...directoriesByHand(), ...(fileOfUp === undefined ? [] : directoriesIn(path.dirname(fileOfUp)))],
+    directories: await Promise.all(found.map(withHolder)),
     up,
   };
+}
+
+async function withHolder(directory: NodeDirectory): Promise<NodeDirectory> {
+  try {
+    return (await isLockedNow(directory.path)) ? { ...directory, holder: recordedPid(directory.path) } : directory;
+  } catch {
+    return directory; // it has just been moved, or cannot be read
+  }
 }
 
 /** A command refuses the options of other commands. */

@@ -29,6 +29,8 @@ export interface NodeDirectory {
   readonly incarnation: string | undefined;
   /** The port whose default directory this is. */
   readonly port: number | undefined;
+  /** The pid of the live process that has locked it. Empty if only the lock is known. */
+  readonly holder?: string;
 }
 
 export interface UpSetup {
@@ -203,15 +205,16 @@ export function operatorCommand(args: readonly string[], setup: Setup): string {
 function nodeCommand(seat: Seat, options: readonly string[], setup: Setup): string | undefined {
   const port = localPort(seat.address);
   if (port === undefined) return undefined;
-  const isUsual = (directory: NodeDirectory): boolean => directory.port === Number(port);
-  const [directory, other] = setup.directories.filter((one) =>
-    seat.id === "" ? isUsual(one) : one.incarnation === seat.incarnation,
-  );
+  const [directory, other] = directoriesOf(seat, setup);
   if (!directory || other) return undefined;
-  return server(
-    "node_server",
-    [port, ...(isUsual(directory) ? [] : ["--data-dir", directory.path]), ...options],
-    setup,
+  const where = directory.port === Number(port) ? [] : ["--data-dir", directory.path];
+  return server("node_server", [port, ...where, ...options], setup);
+}
+
+/** Those with its disk. If only its address is known: the default directory of that port. */
+export function directoriesOf({ id, address, incarnation }: Seat, { directories }: Setup): NodeDirectory[] {
+  return directories.filter((one) =>
+    id === "" ? one.port === Number(localPort(address)) : one.incarnation === incarnation,
   );
 }
 

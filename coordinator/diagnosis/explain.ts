@@ -6,12 +6,13 @@
 //     Only if the data of node B and node C is lost for good, let the remaining …
 //       ./runtime recover --unsafe
 
-import { adviceFor } from "../../shared/model/unreachable.ts";
+import { adviceFor, mayBeStopped } from "../../shared/model/unreachable.ts";
 import type { Condition, Loss, Problem, Seat, Step } from "../../shared/protocol/problems.ts";
 import { countOf } from "../../shared/text.ts";
 import {
   addInstruction,
   coordinatorInstruction,
+  directoriesOf,
   giveUpInstruction,
   type Instruction,
   joinInstruction,
@@ -39,7 +40,7 @@ export interface Explanation extends Pick<Problem, "kind" | "subject" | "severit
 }
 
 export function explain(problem: Problem, setup: Setup): Explanation {
-  const steps = problem.steps.map((step) => explainStep(step, setup));
+  const steps = problem.steps.flatMap((step) => explainWithRunning(step, setup));
   return { ...problem, title: TITLES[problem.kind], sentence: capitalized(`${sentenceOf(problem)}.`), steps };
 }
 
@@ -50,6 +51,35 @@ export function explanationLines({ sentence, steps }: Explanation): string[] {
     ...step.commands.map((command) => `    ${command}`),
   ];
   return [sentence, ...steps.flatMap(stepLines)];
+}
+
+/** The cluster takes a silent node for stopped. Only this machine can see that its process runs. */
+function explainWithRunning(step: Step, setup: Setup): ExplainedStep[] {
+  if (step.action === "correct") return [stepForRunning(step.seat, setup) ?? explainStep(step, setup)];
+  if (step.action !== "start") return [explainStep(step, setup)];
+  const running = step.seats.flatMap((seat) => stepForRunning(seat, setup) ?? []);
+  const seats = step.seats.filter((seat) => !stepForRunning(seat, setup));
+  if (seats.length === 0) return running;
+  return [explainStep({ action: "start", seats, onlyIf: { kind: "any disk exists", seats } }, setup), ...running];
+}
+
+/** Undefined unless the node seems stopped, and a process holds its directory. */
+function stepForRunning(seat: Seat, setup: Setup): ExplainedStep | undefined {
+  const { found } = seat;
+  const directory = directoriesOf(seat, setup).find(({ holder }) => holder !== undefined);
+  if (!directory || found.is !== "silent" || !mayBeStopped(found.why.reason)) return undefined;
+  const name = capitalized(namesOf([seat]));
+  const held = `${directory.holder === "" ? "a process" : `process ${directory.holder}`} holds ${directory.path}`;
+  if (found.why.reason !== "refused") {
+    const sentence = `${name} runs: ${held}. Check that process, its machine and the network.`;
+    return { action: "correct", seat, sentence, commands: [] };
+  }
+  const advice = "Wait. If that lasts, check its log, its port and its --host";
+  return {
+    action: "wait",
+    sentence: `${name} is starting: ${held}, but does not listen yet. ${advice}.`,
+    commands: [],
+  };
 }
 
 function explainStep(step: Step, setup: Setup): ExplainedStep {

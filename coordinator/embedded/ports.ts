@@ -78,7 +78,7 @@ async function serveRest(
   return await startRest(server, {
     ...where,
     valueBytesMax: VALUE_BYTES_MAX_DEFAULT,
-    aboutProcess: { events, findSetup: () => UNKNOWN_SETUP },
+    aboutProcess: { events, findSetup: () => Promise.resolve(UNKNOWN_SETUP) },
     report: (text, error) => events.notice("coordinator", `${text}: ${String(error)}`, "bad"),
   });
 }

@@ -349,7 +349,7 @@ export interface ProcessMetrics {
   readonly clients: () => ClientCounts;
   readonly events: EventLog;
   /** For the commands that the console shows. */
-  readonly findSetup: () => Setup;
+  readonly findSetup: () => Promise<Setup>;
   /** Starts another storage node, which joins by itself, and returns its id. Only under `up`. */
   readonly startNode?: (() => Promise<string>) | undefined;
   /** About this process's certificate and secrets. A leader has that in its status. */

@@ -15,12 +15,13 @@
 // the kernel's lock.
 
 import { randomBytes, randomInt } from "node:crypto";
-import { readdirSync } from "node:fs";
+import { constants, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { kernelHolder, lockInKernel, WINDOWS_FILE } from "./kernel-lock.ts";
 import { rmSync } from "./stat-calls.ts";
 import { sleep } from "./timers.ts";
 import { announceAt, closeAll, type Held, inodeOf, listenerAt } from "./unix-sockets.ts";
+import { isAllowed } from "./user.ts";
 import { IS_WINDOWS } from "./windows.ts";
 
 const SOCKET_FILE = "lock.sock";
@@ -56,6 +57,14 @@ export function isLockFile(name: string): boolean {
 export async function lockHolder(directory: string): Promise<string | undefined> {
   const pid = IS_WINDOWS ? undefined : await listenerAt(join(directory, LOCK_FILE));
   return pid ?? (await kernelHolder(directory));
+}
+
+/** Whether a live process certainly has locked a directory. Does not wait for it to answer. */
+export async function isLockedNow(directory: string): Promise<boolean> {
+  const file = join(directory, LOCK_FILE);
+  // A socket of another user looks alive even after a kill.
+  if (!IS_WINDOWS && isAllowed(file, constants.W_OK) && (await listenerAt(file, false)) !== undefined) return true;
+  return (await kernelHolder(directory)) !== undefined;
 }
 
 /** @throws DirectoryInUseError if another process has locked it */

@@ -276,7 +276,7 @@ export class LocalCluster {
       () => this.#openLeader(),
       (id) => this.#nodes.isOwn(id),
     );
-    return problemTexts(problems, setupOf(this.#flags, this.#flags.clusterFile));
+    return problemTexts(problems, await setupOf(this.#flags, this.#flags.clusterFile));
   }
 
   /** Leaves out those that cannot open their directory. They heal and join by themselves (N13). */
@@ -454,7 +454,9 @@ export class LocalCluster {
     this.#publish();
     if (lines.length > 0) return lines;
     // Nothing has changed, so the problems are current.
-    return this.#coordinator?.server.role === "waiting" ? this.#coordinator.lines() : await this.#missingNodeLines();
+    return this.#coordinator?.server.role === "waiting"
+      ? await this.#coordinator.lines()
+      : await this.#missingNodeLines();
   }
 
   /**

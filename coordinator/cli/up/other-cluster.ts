@@ -2,21 +2,19 @@
 // user may expect their data, and would find an empty cluster.
 
 import { UP_DIRECTORY } from "../../../shared/client/connection/default-cluster.ts";
-import { lockHolder } from "../../../shared/process/directory-lock.ts";
 import { SEE_STATUS } from "../../diagnosis/sentences.ts";
 import type { Flags } from "../flags.ts";
-import { directoriesByHand, setupOf } from "../setup.ts";
+import { setupOf } from "../setup.ts";
 import { nodesWithData } from "./copied-directory.ts";
 
 /** Empty if `up` has a cluster already, or there are no such nodes. */
 export async function otherClusterText(flags: Flags): Promise<string> {
-  const directories = nodesWithData(UP_DIRECTORY).length > 0 ? [] : directoriesByHand();
+  if (nodesWithData(UP_DIRECTORY).length > 0) return "";
+  const { command, directories } = await setupOf(flags, undefined);
   if (directories.length === 0) return "";
-  const { command } = setupOf(flags, undefined);
   const commands = [command("runtime", ["down"])];
-  for (const { path, port } of directories)
-    if (port !== undefined && (await lockHolder(path)) === undefined)
-      commands.push(`${command("node_server", [String(port)])} &`);
+  for (const { port, holder } of directories)
+    if (port !== undefined && holder === undefined) commands.push(`${command("node_server", [String(port)])} &`);
   const lines = [
     "This creates a new, empty cluster.",
     `Another one has data in ${directories.map(({ path }) => path).join(", ")}.`,

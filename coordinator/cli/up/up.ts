@@ -248,7 +248,7 @@ async function run(flags: Flags): Promise<number> {
     const ready = await cluster.start(flags.background ? () => {} : show).finally(hide);
     const { coordinator, nodes, redis } = ready;
     const options = shellOptions(flags, [coordinator.server.localAddress]);
-    const waiting = coordinator.server.role === "leader" ? [] : coordinator.lines();
+    const waiting = coordinator.server.role === "leader" ? [] : await coordinator.lines();
     const warnings = [...ready.warnings, ...waiting, flags.security.warning].filter((text) => text !== undefined);
     if (!options.isTerminal) for (const text of warnings) process.stderr.write(shownOn(process.stderr, `${text}\n`));
     return await runShell({

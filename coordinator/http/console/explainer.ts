@@ -9,18 +9,20 @@ import { explain, type Explanation } from "../../diagnosis/explain.ts";
 const SETUP_TTL_MS = 2_000;
 
 export class Explainer {
-  readonly #findSetup: () => Setup;
-  #found: { readonly setup: Setup; readonly at: number } | undefined;
+  readonly #findSetup: () => Promise<Setup>;
+  #found: { readonly setup: Promise<Setup>; readonly at: number } | undefined;
 
-  constructor(findSetup: () => Setup) {
+  constructor(findSetup: () => Promise<Setup>) {
     this.#findSetup = findSetup;
   }
 
-  explain(problems: readonly Problem[] = []): Explanation[] {
-    return problems.map((problem) => explain(problem, this.#setup()));
+  async explain(problems: readonly Problem[] = []): Promise<Explanation[]> {
+    if (problems.length === 0) return [];
+    const setup = await this.#setup();
+    return problems.map((problem) => explain(problem, setup));
   }
 
-  #setup(): Setup {
+  #setup(): Promise<Setup> {
     const now = monotonicMs();
     if (!this.#found || now - this.#found.at >= SETUP_TTL_MS) this.#found = { setup: this.#findSetup(), at: now };
     return this.#found.setup;

@@ -141,7 +141,7 @@ export class Feed {
       at: wallClockMs(),
       ...shown,
       ...this.#sizeOf(nodes),
-      problems: this.#explainer.explain(status.problems),
+      problems: await this.#explainer.explain(status.problems),
       nodes: nodes.map((node) => ({ ...node, opsPerSecond: this.#history.opsPerSecond(node.id) })),
       slowFrom: slowLimits(nodes),
       inFlight,

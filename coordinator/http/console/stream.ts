@@ -121,7 +121,7 @@ export class ConsoleStreams {
   async #standing(output: ServerResponse, error: unknown): Promise<void> {
     const { code, message } = error instanceof KvError ? error : new KvError("INTERNAL", String(error));
     const role = code === "NO_CLUSTER" ? "new" : code === "NOT_LEADER" ? "standby" : "waiting";
-    const problems = this.#explainer.explain(await this.#problems());
+    const problems = await this.#explainer.explain(await this.#problems());
     send(output, frameText({ event: "standing", data: { role, message, problems } }));
   }
 

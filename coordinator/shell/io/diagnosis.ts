@@ -14,12 +14,12 @@ export async function explainStatus(
 ): Promise<Explanation[]> {
   // No advice to grow a cluster without a word about the data beside it.
   const others = problems.some(({ kind }) => kind === "too few nodes") ? await options.otherClusters?.(cluster) : [];
-  return explainAll({ cluster, problems: [...(others ?? []), ...problems] }, options);
+  return await explainAll({ cluster, problems: [...(others ?? []), ...problems] }, options);
 }
 
-function explainAll({ cluster, problems }: Diagnosis, { setupOf }: ShellOptions): Explanation[] {
+async function explainAll({ cluster, problems }: Diagnosis, { setupOf }: ShellOptions): Promise<Explanation[]> {
   if (problems.length === 0) return [];
-  const setup = setupOf?.(cluster) ?? UNKNOWN_SETUP;
+  const setup = (await setupOf?.(cluster)) ?? UNKNOWN_SETUP;
   return problems.map((problem) => explain(problem, setup));
 }
 
@@ -35,9 +35,11 @@ export async function explainFailure(
   if (!(error instanceof KvError)) return [];
   try {
     const { cluster = null, problems } = error.details as Partial<Diagnosis>;
-    if (problems) return explainAll({ cluster, problems }, options);
+    if (problems) return await explainAll({ cluster, problems }, options);
     const found = surveys && WITHOUT_LEADER.has(error.code) ? await options.survey?.() : undefined;
-    return found?.problems.some(({ severity }) => severity === "critical") === true ? explainAll(found, options) : [];
+    return found?.problems.some(({ severity }) => severity === "critical") === true
+      ? await explainAll(found, options)
+      : [];
   } catch {
     return []; // such as a damaged cluster file, which the next command reports
   }

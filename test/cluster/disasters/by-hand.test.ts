@@ -1,6 +1,7 @@
 // Disasters in a cluster that a person has started, and an operator who pastes what `status` prints.
 import path from "node:path";
 import { describe, expect, test } from "vitest";
+import { lockDataDirectory } from "../../../shared/process/data-lock.ts";
 import { shellWord } from "../../../shared/text.ts";
 import { soon } from "../../support/polling.ts";
 import { folder } from "../../support/processes/own-folder.ts";
@@ -94,9 +95,32 @@ describe.runIf(HAS_PRIVATE_NETWORKS)("by hand", () => {
     await terminal.kill("serve", "5001", "5002", "5003");
     const said = await terminal.must("./runtime up --detach --no-http");
     expect(said.split("\n")[0]).toMatch(/empty/);
-    await terminal.must((said.match(/(?<=^ {4}).*/gm) ?? []).join("\n"));
+    await terminal.paste(said.match(/(?<=^ {4}).*/gm) ?? []);
 
     await followStatus(terminal, { cluster, lost: [] });
+    expect(await terminal.keysWithout("paid")).toEqual([]);
+  });
+
+  test("a node holds its directory, but does not listen yet", async () => {
+    const { terminal, cluster } = await startByHand(3, 3);
+    await terminal.kill("serve", "5001", "5002", "5003");
+    // As a node does while it replays its log.
+    const lock = await soon(() => lockDataDirectory(path.join(folder, "data/node-5002")));
+    try {
+      const { text } = await terminal.type("./runtime status");
+      await terminal.start(SERVE);
+      const logged = /^\{.*There is no majority.*\}$/m.exec(terminal.scrollback)?.[0];
+      for (const said of [text, logged, (await terminal.type("./runtime status")).text]) {
+        expect(said).toContain(`is starting: process ${process.pid} holds`);
+        expect(said?.match(/(?<=node_server )\d+/g)).toEqual(["5001", "5003"]);
+      }
+      await terminal.start("./node_server 5001", "./node_server 5003");
+      await soon(async () => expect(await terminal.must("./runtime status")).toMatch(/Node B is starting[^]*Only if/));
+    } finally {
+      await lock.release();
+    }
+
+    expect(await followStatus(terminal, { cluster, lost: [] })).toEqual(["start"]);
     expect(await terminal.keysWithout("paid")).toEqual([]);
   });
 
@@ -158,9 +182,12 @@ describe.runIf(HAS_PRIVATE_NETWORKS)("by hand", () => {
     const aside = "data/node-5002/before-restored-1";
     expect(await terminal.must("./runtime status")).toContain(aside);
 
+    await terminal.must(`cp -a ${aside} kept && rm -r ${aside}`);
+    expect(await terminal.must("./runtime status")).not.toContain(aside);
+
     // "Read kept files" in docs/failures.md.
     await terminal.kill("serve", "5001", "5002");
-    await terminal.must(`cp -a ${aside} kept && rm -r data`);
+    await terminal.must("rm -r data");
     await terminal.start("./node_server 5002 --data-dir kept");
     await terminal.start(`${SERVE} --join 127.0.0.1:5002`);
     expect(await followStatus(terminal, { cluster, lost: ["A", "coordinator"] })).toContain("recover");

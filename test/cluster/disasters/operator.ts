@@ -23,9 +23,7 @@ export async function followStatus(terminal: Terminal, truth: Truth): Promise<st
     if (!step) return actions;
     expect(actions.push(step.action)).toBeLessThanOrEqual(STEPS_MAX);
     expect(step.commands, step.sentence).not.toEqual([]);
-    await terminal.must(step.commands.join("\n"), `gone\n${truth.cluster}\n`);
-    const servers = step.commands.filter((command) => /(?:node_server|runtime serve) .*&$/.test(command));
-    await terminal.listening(servers.length);
+    await terminal.paste(step.commands, `gone\n${truth.cluster}\n`);
     await soon(() => expectProgress(terminal, truth, step));
   }
 }

@@ -86,11 +86,20 @@ export class Terminal {
   /** Starts servers in the background, and waits until they listen. */
   async start(...commands: readonly string[]): Promise<void> {
     await this.type(commands.map((command) => `${command} &`).join("\n"));
-    await this.listening(commands.length);
+    await this.#listening(commands.length);
+  }
+
+  /**
+   * Types printed commands, and waits until their servers listen. Before a node has locked its
+   * directory, `status` cannot tell it from a stopped one.
+   */
+  async paste(commands: readonly string[], input?: string): Promise<void> {
+    await this.must(commands.join("\n"), input);
+    await this.#listening(commands.filter((command) => /(?:node_server|runtime serve) .*&$/.test(command)).length);
   }
 
   /** Waits for the servers of the last command. */
-  async listening(count: number): Promise<void> {
+  async #listening(count: number): Promise<void> {
     const file = this.#outputs.at(-1) ?? "";
     const said = (): string => fs.readFileSync(file, "utf8");
     await until("the servers", () => (said().match(/^\w+ listening on /gm) ?? []).length >= count).catch(() =>

@@ -119,7 +119,8 @@ test.each([
   expect(parsed(() => parseInvocation(line.split(" ")))).toMatchObject(isRefused ? refusal : { result: {} });
 });
 
-test("the commands that a new coordinator prints do not name the cluster file that it lacks", () => {
+test("the commands that a new coordinator prints do not name the cluster file that it lacks", async () => {
   const { flags } = parseInvocation(["--cluster-file", "new.json"]);
-  expect(shellOptions(flags, [addresses.other]).setupOf?.(null).connect).toEqual(["--connect", addresses.other]);
+  const setup = await shellOptions(flags, [addresses.other]).setupOf?.(null);
+  expect(setup?.connect).toEqual(["--connect", addresses.other]);
 });

@@ -93,6 +93,21 @@ test("no command starts a node whose directory is unknown, or that runs on anoth
   expect(commandsOf(factsOf([OWN, STOPPED, OWN], "ABC", "db.example"), BY_HAND)).toEqual([[], []]);
 });
 
+test.each<[string, Facts, string[], RegExp]>([
+  ["does not listen", factsOf([OWN, STOPPED, OWN]), ["wait", "join"], /^Node B is starting: process 7 holds data/],
+  ["does not answer", factsOf([OWN, silent({ reason: "no answer" }), OWN]), ["correct", "join"], /^Node B runs: /],
+  ["waits beside a stopped one", factsOf([OWN, STOPPED, STOPPED]), ["start", "wait", "recover"], /^If node C still/],
+  ["refuses our token", factsOf([OWN, silent({ reason: "token" }), OWN]), ["correct"], /^It refuses our token/],
+])("no step starts a node that holds its directory and %s", (_name, facts, actions, first) => {
+  const directories = BY_HAND.directories.map((one) => (one.port === 5002 ? { ...one, holder: "7" } : one));
+  for (const setup of [BY_HAND, UNDER_UP]) {
+    const steps = diagnose(facts).flatMap((problem) => explain(problem, { ...setup, directories }).steps);
+    expect(steps.map(({ action }) => action)).toEqual(actions);
+    expect(steps[0]?.sentence).toMatch(first);
+    expect(steps.flatMap(({ commands }) => commands)).not.toContain("./node_server 5002 &");
+  }
+});
+
 test("under `up`, the commands are those of `up`", () => {
   expect(commandsOf(factsOf([OWN, STOPPED, OWN]), UNDER_UP)[1]).toEqual(["./runtime up --detach --nodes 3"]);
   expect(commandsOf(factsOf([OWN, OLD, OLD]), UNDER_UP)[1]).toEqual(["./runtime up --detach --accept-old-data"]);

@@ -112,7 +112,7 @@ export function noProcessMetrics(): ProcessMetrics {
     gauges: () => undefined,
     clients: () => ({ connected: 0, paused: 0, dropped: 0 }),
     events: new EventLog(),
-    findSetup: () => UNKNOWN_SETUP,
+    findSetup: () => Promise.resolve(UNKNOWN_SETUP),
     credentials: {},
   };
 }
