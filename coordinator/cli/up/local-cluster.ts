@@ -448,6 +448,7 @@ export class LocalCluster {
       }
     });
     const lines = await Promise.all(restarted);
+    if (this.#coordinator) await waitForSlowVoters(this.#coordinator, this.#nodes.running);
     if (lines.length > 0) await this.#members(this.#nodes.running);
     if (wanted.nodes !== undefined) lines.push(...(await this.#fill(wanted.nodes, [...ids])));
     await this.#redisRestart; // otherwise the cluster seems to have no Redis port

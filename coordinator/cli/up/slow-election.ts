@@ -3,14 +3,17 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import type { StartedCoordinator } from "../start.ts";
-import type { LocalNode } from "./local-nodes.ts";
+import type { RunningNode } from "./control-socket.ts";
 import type { Seat } from "../../../shared/protocol/problems.ts";
 
 const POLL_MS = 100;
 const WAIT_MS_MAX = 15_000;
 
 /** Returns at once if the election needs the user, or voters other than these running nodes. */
-export async function waitForSlowVoters(coordinator: StartedCoordinator, running: readonly LocalNode[]): Promise<void> {
+export async function waitForSlowVoters(
+  coordinator: StartedCoordinator,
+  running: readonly RunningNode[],
+): Promise<void> {
   const isSlow = (): boolean => {
     const change = coordinator.lastChange();
     if (change?.role !== "waiting" || change.problems.some(({ kind }) => kind === "election")) return false;

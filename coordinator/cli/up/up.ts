@@ -14,6 +14,8 @@ import { ownVersion } from "../../../shared/process/command-line.ts";
 import { createDataDirectory } from "../../../shared/process/data-directory.ts";
 import { announce } from "../../../shared/process/log.ts";
 import { onStopSignal } from "../../../shared/process/signals.ts";
+import { SEE_STATUS } from "../../diagnosis/sentences.ts";
+import { describeFailure } from "../../shell/failure.ts";
 import { shownOn } from "../../shell/io/output.ts";
 import { runShell } from "../../shell/io/shell.ts";
 import { COMMAND_COLUMNS, commandLines, readyOrProblem, shellText } from "./child-process.ts";
@@ -45,6 +47,7 @@ import { portCommand, redisLine } from "./local-redis.ts";
 import { nodesLeftBehind, sameCommand } from "./co-supervisor.ts";
 import { listeningLine, restLine, type StartedCoordinator } from "../start.ts";
 import { otherClusterText } from "./other-cluster.ts";
+import { verdictOf } from "./verdict.ts";
 
 const PARENT_POLL_MS = 500;
 const SOCKET_POLL_MS = 50;
@@ -65,7 +68,7 @@ export async function up(given: Flags, [directory]: readonly string[]): Promise<
   checkRedis(flags, running);
   checkGrowth(flags, running);
   process.stderr.write(shownOn(process.stderr, notYetText(flags, sameCommand(), running)));
-  return given.detach ? printRunning(flags, running, { started: false }) : await attach(flags, running);
+  return given.detach ? await printRunning(flags, running, { started: false }) : await attach(flags, running);
 }
 
 /** A store only grows at its start (`checkGrowth`). */
@@ -195,7 +198,7 @@ async function detach(flags: Flags): Promise<number> {
       started.problem ?? `it ended again; see ${logFileOf(UP_DIRECTORY, "coordinator")}`,
     );
   process.stderr.write(started.warnings);
-  return printRunning(flags, running, { started: true });
+  return await printRunning(flags, running, { started: true });
 }
 
 /** Detects the parent's exit by polling: the system then reparents this process. */
@@ -208,16 +211,26 @@ function whenOrphaned(leave: () => void): void {
   }, PARENT_POLL_MS).unref();
 }
 
-function printRunning(flags: Flags, running: RunningCluster, { started }: { readonly started: boolean }): number {
+/** @returns the exit status. The processes keep running in any case, because the steps need them. */
+async function printRunning(
+  flags: Flags,
+  running: RunningCluster,
+  { started }: { readonly started: boolean },
+): Promise<number> {
+  const { address, nodes, redis } = running;
+  const { problems, outage } = await verdictOf(flags, address);
+  const failure = outage && describeFailure(outage, { writes: false });
   if (flags.json) {
-    const { address, nodes, redis } = running;
-    process.stdout.write(`${JSON.stringify({ status: "ok", started, address, nodes, redisPort: redis })}\n`);
-    return 0;
+    const answer = { ...(failure?.json ?? { status: "ok" }), started, address, nodes, redisPort: redis };
+    process.stdout.write(`${JSON.stringify({ ...answer, ...(problems.length > 0 && { problems }) })}\n`);
+    return failure?.status ?? 0;
   }
   const how = started ? "Running in the background" : "Already running";
-  const lines = [`${how}: ${partsText(running)}.`, ...nextStepLines(flags), ...redisLine(flags, running.redis)];
+  const lines = [`${how}: ${partsText(running)}.`, ...nextStepLines(flags), ...redisLine(flags, redis)];
   process.stdout.write(shownOn(process.stdout, `${lines.join("\n")}\n`));
-  return 0;
+  if (failure)
+    process.stderr.write(shownOn(process.stderr, `Error: the cluster runs, but does not serve; ${SEE_STATUS}\n`));
+  return failure?.status ?? 0;
 }
 
 export function nextStepLines({ securityArguments }: Flags): string[] {

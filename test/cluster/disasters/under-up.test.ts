@@ -38,7 +38,7 @@ describe.runIf(HAS_PRIVATE_NETWORKS)("under `up`", () => {
     const { terminal } = await stoppedCluster();
     await terminal.must("rm -r data/up/B data/up/C");
     await terminal.type(UP);
-    expect(await terminal.must(UP)).toContain("recover --unsafe");
+    expect((await terminal.type(UP)).text).toContain("recover --unsafe");
     const asked = await terminal.type("./runtime recover --unsafe --json 2>terminal/asked");
     expect(asked).toEqual({ status: 1, text: "" });
     expect(await terminal.must("cat terminal/asked")).toMatch(/This may lose[^]*Type "gone"/);
@@ -46,6 +46,25 @@ describe.runIf(HAS_PRIVATE_NETWORKS)("under `up`", () => {
     const said = await terminal.must("./runtime recover --unsafe --yes --yes");
     expect(await terminal.status()).toMatchObject({ status: "ok" });
     expect(said.split("\n").filter(({ length }) => length > 80)).toEqual([]);
+  });
+
+  test("`up --detach` fails while there is no majority, and its JSON has the problems", async () => {
+    const { terminal } = await stoppedCluster();
+    const upAsJson = async (): Promise<object> => {
+      const { text, status } = await terminal.type(`${UP} --json 2>/dev/null`);
+      return { ...(JSON.parse(text) as object), exit: status };
+    };
+    const including = (kind: string): unknown => expect.arrayContaining([expect.objectContaining({ kind })]);
+    const failed = { exit: 3, status: "error", nodes: [{ id: "A" }], problems: including("no majority") };
+    await terminal.must("mv data/up/B data/up/C terminal");
+    expect(await upAsJson()).toMatchObject({ ...failed, code: "NO_LEADER", started: true });
+    expect(await terminal.type(UP)).toMatchObject({
+      status: 3,
+      text: expect.stringContaining("does not serve") as string,
+    });
+
+    await terminal.must("mv terminal/B data/up");
+    expect(await upAsJson()).toMatchObject({ exit: 0, status: "ok", problems: including("node missing") });
   });
 
   test("the coordinators' files are lost", async () => {
