@@ -99,6 +99,10 @@ function votersCheck({ voters, stateAt }: StatusAnswer): Check {
   };
 }
 
+/**
+ * Stricter than `keys unavailable` of the diagnosis. That leaves out a slot with one of two copies,
+ * which the leader can move by itself, but whose writes fail until it has.
+ */
 function slotsCheck({ nodes }: StatusAnswer, { members, slots }: RingAnswer): Check {
   const down = new Set(nodes.filter(({ state }) => state === "down").map(({ id }) => id));
   const answering = members.map(({ id }) => !down.has(id));
