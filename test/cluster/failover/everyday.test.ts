@@ -7,7 +7,7 @@ import { NO_SECURITY } from "../../../shared/net/security.ts";
 import { ask } from "../../coordinator/redis/talk.ts";
 import { BusyCallers } from "../../support/load/busy-callers.ts";
 import { longTest } from "../../support/long.ts";
-import { IMPATIENT, PATIENT } from "../../support/patient.ts";
+import { ELECTION_TIMEOUT_MS, IMPATIENT, PATIENT } from "../../support/patient.ts";
 import { until } from "../../support/polling.ts";
 import { closeEverything } from "../../support/processes/cluster-checks.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
@@ -84,7 +84,7 @@ longTest("with default options, ten kills and ten freezes fail no call before it
 
 test.skipIf(!hasReleases())("a rolling upgrade applies nothing twice, also if leaders die in it", async () => {
   const old = buildRelease(PREVIOUS_RELEASE);
-  const cluster = await ClusterProcess.start({ build: old, coordinators: 2 });
+  const cluster = await ClusterProcess.start({ build: old, coordinators: 2, electionTimeoutMs: ELECTION_TIMEOUT_MS });
   await using one = await connect(cluster.addresses, PATIENT);
   await using other = await connect(cluster.addresses, PATIENT);
   await using callers = await BusyCallers.start([one, other]);

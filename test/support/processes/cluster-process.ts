@@ -25,9 +25,9 @@ const CALL_TIMEOUT_MS = 30_000;
 const REBALANCED_MS_MAX = 240_000;
 /**
  * In the search for the leader, coordinators that do not answer in this time are skipped. They may
- * be suspended.
+ * be suspended. They may also be busy, so the time doubles after each search without a result.
  */
-const HELLO_TIMEOUT_MS = 500;
+const HELLO_TIMEOUT_MS = { first: 500, max: 8_000 };
 
 type Request = Parameters<Session["call"]>[0];
 
@@ -50,7 +50,10 @@ export interface ClusterOptions {
   readonly http?: number;
   /** `--max-value` of the coordinators. Default: that of the program. */
   readonly valueBytesMax?: number;
-  /** `--election-timeout`, for a test of a hang. Default: one that no slow machine reaches. */
+  /**
+   * `--election-timeout`. Default: one that no slow machine reaches, but none for another build,
+   * which may lack the option.
+   */
   readonly electionTimeoutMs?: number;
   /** Folder of another build, whose programs are started in place of ours. */
   readonly build?: string | undefined;
@@ -78,13 +81,14 @@ export class ClusterProcess {
   readonly #state: readonly string[];
   readonly #http: readonly string[];
   readonly #maxValue: readonly string[];
-  readonly #electionTimeout: readonly string[];
+  readonly #electionTimeoutMs: number | undefined;
+  #helloTimeoutMs = HELLO_TIMEOUT_MS.first;
   /** Folder of the build that is started from now on. Undefined: ours. */
   build: string | undefined;
 
   private constructor(options: ClusterOptions) {
     const { oneClusterFile = false, state, http, valueBytesMax, build, zones = [] } = options;
-    this.#electionTimeout = ["--election-timeout", String(options.electionTimeoutMs ?? ELECTION_TIMEOUT_MS)];
+    this.#electionTimeoutMs = options.electionTimeoutMs;
     this.#zones = zones;
     this.build = build;
     this.#oneClusterFile = oneClusterFile;
@@ -184,6 +188,7 @@ export class ClusterProcess {
   async startCoordinator(name = FIRST, join: readonly string[] = this.#joinedBy(name)): Promise<void> {
     const port = this.#coordinators.get(name)?.port ?? (await freePort());
     const where = join.flatMap((address) => ["--join", address]);
+    const electionMs = this.#electionTimeoutMs ?? (this.build === undefined ? ELECTION_TIMEOUT_MS : undefined);
     const args = [
       "serve",
       ...(name === FIRST ? this.#http : ["--no-http"]),
@@ -194,7 +199,7 @@ export class ClusterProcess {
       ...where,
       ...this.#state,
       ...this.#maxValue,
-      ...(this.build === undefined ? this.#electionTimeout : []), // earlier releases lack it
+      ...(electionMs === undefined ? [] : ["--election-timeout", String(electionMs)]),
     ];
     const process = startProgram("runtime", args, this.folder, [], this.build);
     this.#coordinators.set(name, { port, process });
@@ -241,6 +246,8 @@ export class ClusterProcess {
   async #leaderNow(): Promise<string | undefined> {
     const all = await Promise.all(this.coordinatorNames.map((name) => this.#helloOf(name)));
     const leading = all.filter(({ role }) => role === "leader").sort((a, b) => b.epoch - a.epoch);
+    const { first, max } = HELLO_TIMEOUT_MS;
+    this.#helloTimeoutMs = leading.length > 0 ? first : Math.min(2 * this.#helloTimeoutMs, max);
     return leading[0]?.name;
   }
 
@@ -251,7 +258,7 @@ export class ClusterProcess {
 
   async #helloOf(
     name: string,
-    timeoutMs = HELLO_TIMEOUT_MS,
+    timeoutMs = this.#helloTimeoutMs,
   ): Promise<{ name: string; role: CoordinatorRole | "silent"; epoch: number }> {
     const session = await openSession(this.addressOfCoordinator(name), { timeoutMs }).catch(notYet);
     if (session === undefined) return { name, role: "silent", epoch: 0 };
