@@ -66,7 +66,7 @@ export function startInstruction({ seats }: StepOf<"start">, setup: Setup): Inst
   const commands = seats.map((seat) => startCommand(seat, setup));
   const displaced = seats.filter(({ found }) => found.is !== "silent");
   const { up } = setup;
-  if (up && seats.every((seat) => isOfUp(seat, up))) {
+  if (up && seats.every((seat) => isOfUp(seat, setup))) {
     const isInPlace = (seat: Seat): boolean =>
       seat.id === "" ||
       (seat.found.is === "silent" && directoryOfUp(seat, up, setup)?.incarnation === seat.incarnation);
@@ -88,7 +88,7 @@ export function startInstruction({ seats }: StepOf<"start">, setup: Setup): Inst
 
 function startCommand(seat: Seat, setup: Setup): string | undefined {
   const { up, clusterFile } = setup;
-  if (up && isOfUp(seat, up)) return upCommand([], up, setup);
+  if (up && isOfUp(seat, setup)) return upCommand([], up, setup);
   const port = localPort(seat.address);
   if (port === undefined) return undefined;
   if (isCoordinator(seat))
@@ -120,7 +120,7 @@ export function joinInstruction(step: StepOf<"join">, setup: Setup): Instruction
   const { seat, node, members } = step;
   const { up } = setup;
   const text = "replace it with an empty node, which the others fill";
-  if (up && isOfUp(seat, up)) {
+  if (up && isOfUp(seat, setup)) {
     const start = upCommand(["--nodes", String(members)], up, setup);
     if (seat.found.is === "blank" || !directoryOfUp(seat, up, setup)) return { text, commands: [start] };
     const directory = `${up.directory}/${seat.id}`;
@@ -176,7 +176,7 @@ function* vacantPorts({ taken }: Growth, { directories }: Setup, first: string |
 export function oldDataInstruction({ seats }: StepOf<"accept old data">, setup: Setup): Instruction {
   const { up } = setup;
   const then = "Run `repair` before you add a node or start your applications";
-  if (up && seats.every((seat) => isOfUp(seat, up)))
+  if (up && seats.every((seat) => isOfUp(seat, setup)))
     return { text: `accept the old data. ${then}`, commands: [upCommand(["--accept-old-data"], up, setup)] };
   const commands = seats.flatMap((seat) => nodeCommand(seat, ["--accept-old-data"], setup) ?? []);
   const text = `stop ${namesOf(seats)}, and start ${seats.length === 1 ? "it" : "them"} once with --accept-old-data`;
@@ -226,8 +226,11 @@ function server(program: "runtime" | "node_server", args: readonly string[], set
   return `${setup.command(program, args)} &`;
 }
 
-function isOfUp(seat: Seat, { nodes }: UpSetup): boolean {
-  return seat.id === "" || isCoordinator(seat) || nodes.includes(seat.id);
+/** A node of `up` may have been replaced by one with its id that is started by hand. */
+function isOfUp(seat: Seat, setup: Setup): boolean {
+  if (seat.id === "" || isCoordinator(seat)) return true;
+  const isByHand = directoriesOf(seat, setup).some(({ port }) => port === Number(localPort(seat.address)));
+  return !isByHand && setup.up?.nodes.includes(seat.id) === true;
 }
 
 function upCommand(args: readonly string[], up: UpSetup, setup: Setup): string {

@@ -114,6 +114,12 @@ test("under `up`, the commands are those of `up`", () => {
   expect(commandsOf(factsOf([OWN, BLANK, BLANK]), UNDER_UP)[1]).toEqual(["./runtime recover --unsafe"]);
 });
 
+test("a node that has replaced one of `up` by hand is started by hand", () => {
+  const setup = { ...UNDER_UP, directories: BY_HAND.directories };
+  expect(commandsOf(factsOf([OWN, STOPPED, OWN]), setup)[0]).toEqual(["./node_server 5002 &"]);
+  expect(commandsOf(factsOf([OWN, OWN, STOPPED]), setup)[0]).toEqual(["./runtime up --detach"]);
+});
+
 test("under `up`, a lost vote is put back with the directories", () => {
   const facts = factsOf([OWN, STOPPED, OWN], "AB");
   const seat = { id: "coordinator:1", address: "127.0.0.1:7401", found: BLANK };
