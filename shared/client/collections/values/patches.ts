@@ -75,7 +75,8 @@ function computed(
   const omitted = deleted[0] ?? omittedFrom(schema, result, had, lacking);
   if (omitted === undefined) return { result, deleted };
   const problem = `update would keep ${quotedKey(omitted)}, which its function leaves out`;
-  throw badRequest(`${problem}: delete the field and return the record, or return a patch without id to keep it`);
+  const toRemove = `to remove it, write delete record[${quotedKey(omitted)}], and return that record`;
+  throw badRequest(`${problem}: ${toRemove}. To keep it, return a patch without id`);
 }
 
 /** A field that stays if the result is a patch, but not if it is a whole record, as it could be. */
