@@ -89,5 +89,8 @@ function noFullBackup(folder: string, files: readonly BackupFile[], at: number):
   const first = files.find(({ kind }) => kind === "whole");
   if (!first)
     return new UsageError(`${folder} has no full backup yet`, { hint: "`./runtime backup` or `follow` writes one" });
-  return new UsageError(`${folder} does not go back so far: it begins at ${new Date(first.from).toISOString()}`);
+  const beginning = new Date(first.from).toISOString();
+  return new UsageError(`${folder} does not go back so far: it begins at ${beginning}`, {
+    hint: `for its oldest state, use --at ${beginning}`,
+  });
 }

@@ -52,7 +52,7 @@ test("a dry run names the keys, says how old the mark is, and writes nothing", a
   restore "gone\\u001b"
   delete since
 `,
-    errors: expect.stringMatching(/^This is the state of \S+\nIt is 1\d min \d+ s older than you asked/),
+    errors: expect.stringMatching(/^This is the state of \S+\nIt is 1\d min \d+ s old\./),
   });
   expect(JSON.parse((await restore("--dry-run", "--json")).output)).toMatchObject({
     gapMs: expect.toSatisfy((ms: number) => ms >= 600_000),
@@ -75,6 +75,21 @@ test("a time in the future gets a warning, and restores the newest mark", async 
 test("a dry run names at most 10,000 keys of a kind", async () => {
   await backUp(Object.fromEntries(Array.from({ length: 10_002 }, (_, index) => [`key ${index}`, ""])));
   expect((await restore("--dry-run")).output).toMatch(/ {2}restore key 9999\n {2}… and 2 more to restore\n$/);
+});
+
+test("a restore without an effect names the usual cause", async () => {
+  await backUp({ "bookings:1": "1" });
+  fill({ "bookings:1": "1" });
+  expect((await restore()).errors).toContain("To undo an older mistake, use an earlier --at.");
+  expect((await restore("--prefix", "booking:")).errors).toContain("No key had the prefix booking:.");
+});
+
+test("a time between two marks says how much older the state is, and one before them what to type", async () => {
+  await backUp({ apple: "1" });
+  const dryRun = (at: string) => runWords(["restore", folder, "--at", at, "--dry-run"], { cluster });
+  expect((await dryRun("1m ago")).errors).toMatch(/It is \d+ min \d+ s older than you asked/);
+  const [, oldest = ""] = /use --at (\S+)/.exec((await dryRun("1h ago")).errors) ?? [];
+  expect(await dryRun(oldest)).toMatchObject({ status: 0, output: expect.stringContaining("restore apple") });
 });
 
 test("--if-absent undoes deletes only, also if a key is written meanwhile", async () => {
