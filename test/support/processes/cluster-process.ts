@@ -25,9 +25,9 @@ const CALL_TIMEOUT_MS = 30_000;
 const REBALANCED_MS_MAX = 240_000;
 /**
  * In the search for the leader, coordinators that do not answer in this time are skipped. They may
- * be suspended. They may also be busy, so the time doubles after each search without a result.
+ * be suspended.
  */
-const HELLO_TIMEOUT_MS = { first: 500, max: 8_000 };
+const HELLO_TIMEOUT_MS = 500;
 
 type Request = Parameters<Session["call"]>[0];
 
@@ -82,7 +82,6 @@ export class ClusterProcess {
   readonly #http: readonly string[];
   readonly #maxValue: readonly string[];
   readonly #electionTimeoutMs: number | undefined;
-  #helloTimeoutMs = HELLO_TIMEOUT_MS.first;
   /** Folder of the build that is started from now on. Undefined: ours. */
   build: string | undefined;
 
@@ -246,8 +245,6 @@ export class ClusterProcess {
   async #leaderNow(): Promise<string | undefined> {
     const all = await Promise.all(this.coordinatorNames.map((name) => this.#helloOf(name)));
     const leading = all.filter(({ role }) => role === "leader").sort((a, b) => b.epoch - a.epoch);
-    const { first, max } = HELLO_TIMEOUT_MS;
-    this.#helloTimeoutMs = leading.length > 0 ? first : Math.min(2 * this.#helloTimeoutMs, max);
     return leading[0]?.name;
   }
 
@@ -258,7 +255,7 @@ export class ClusterProcess {
 
   async #helloOf(
     name: string,
-    timeoutMs = this.#helloTimeoutMs,
+    timeoutMs = HELLO_TIMEOUT_MS,
   ): Promise<{ name: string; role: CoordinatorRole | "silent"; epoch: number }> {
     const session = await openSession(this.addressOfCoordinator(name), { timeoutMs }).catch(notYet);
     if (session === undefined) return { name, role: "silent", epoch: 0 };
