@@ -45,6 +45,10 @@ describe("a leader's time", () => {
     expect(leader.at(0)).toBe(5 * HOUR);
   });
 
+  test("calls no clock wrong before it has begun", () => {
+    expect(leaderWith({ A: HOUR, B: HOUR }).wrongClocks(0)).toEqual([]);
+  });
+
   test("is unknown until a majority has answered, and for a while longer if not all nodes have", () => {
     const one = leaderWith({ A: HOUR });
     const two = leaderWith({ A: HOUR, B: HOUR });
