@@ -73,7 +73,7 @@ async function install(): Promise<string> {
   fs.writeFileSync(path.join(shop, "server.mjs"), SERVER);
   const [pack, add] = commandsOf("docs/install.md", 5);
   const offline = `export npm_config_offline=true npm_config_cache=${folder}/cache`;
-  await run("sh", ["-ec", [offline, pack, "cd ../shop", add].join("\n")], clone);
+  await run("sh", ["-ec", [offline, pack, add].join("\n")], clone);
   return shop;
 }
 

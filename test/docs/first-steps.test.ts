@@ -183,8 +183,6 @@ async function inClone({ folder }: Terminal, commands: readonly (string | undefi
   return (await promisify(execFile)("bash", ["-ec", script], { cwd: folder, env })).stdout;
 }
 
-const IN_APPLICATION = "mkdir ../shop; cd ../shop; npm init -y";
-
 longTest("the README installs the package, and its program runs", async () => {
   await using terminal = await Terminal.open();
   const [pack, install] = terminal.commandsOf("README.md", 2);
@@ -195,16 +193,8 @@ longTest("the README installs the package, and its program runs", async () => {
 longTest("install.md installs the package in an application, and globally", async () => {
   await using terminal = await Terminal.open();
   const [pack, install, version, global] = terminal.commandsOf("docs/install.md", 5);
-  const commands = [
-    IN_APPLICATION,
-    "cd ../holdfast",
-    pack,
-    "cd ../shop",
-    install,
-    version,
-    global,
-    "../global/bin/holdfast-node --help",
-  ];
+  const init = "(cd ../shop && npm init -y)";
+  const commands = [pack, init, install, version, global, "../global/bin/holdfast-node --help"];
   const printed = await inClone(terminal, commands);
   expect(printed.split("\n")).toContain(ownVersion());
   expect(printed).toContain("Usage: holdfast-node ");
@@ -213,6 +203,7 @@ longTest("install.md installs the package in an application, and globally", asyn
 longTest("install.md installs the package from a git URL", async () => {
   await using terminal = await Terminal.open();
   const [, , version, , fromGit = ""] = terminal.commandsOf("docs/install.md", 5);
-  const printed = await inClone(terminal, [IN_APPLICATION, fromGit.replace("/path/to", terminal.folder), version]);
+  const enter = "mkdir ../shop; cd ../shop; npm init -y";
+  const printed = await inClone(terminal, [enter, fromGit.replace("/path/to", terminal.folder), version]);
   expect(printed.split("\n")).toContain(ownVersion());
 });
