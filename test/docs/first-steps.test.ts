@@ -13,7 +13,7 @@ import { expect, test } from "vitest";
 import { ownVersion } from "../../shared/process/command-line.ts";
 import { HAS_PACKAGES, PACKAGES } from "../clients/packages.ts";
 import { longTest } from "../support/long.ts";
-import { examplesOf, ROOT, type Running, Terminal } from "./terminal.ts";
+import { commandsOf, examplesOf, ROOT, type Running, Terminal } from "./terminal.ts";
 import { HAS_SCRIPT, TypedShell } from "./typed-shell.ts";
 import { madePatient } from "../support/patient.ts";
 import { soon } from "../support/polling.ts";
@@ -93,7 +93,7 @@ test.skipIf(!HAS_PACKAGES)("the application at their end runs with open, and the
   };
   await serve(withLines(tracker, WITH_CONNECT, WITH_OPEN), requests);
 
-  await terminal.shell(terminal.commandsOf("docs/grow.md", 11)[0]);
+  await terminal.shell(terminal.commandsOf("docs/grow.md", 13)[0]);
   await replay(terminal, messages);
   await serve(tracker, requests.replaceAll("Login", "Logo"));
 });
@@ -139,7 +139,8 @@ test("the README's program with open ends by itself", async () => {
 test.skipIf(!HAS_PACKAGES)("the README's records grow into a cluster, and go back to open", async () => {
   await using terminal = await Terminal.open();
   fs.symlinkSync(path.join(PACKAGES, "zod"), path.join(terminal.folder, "node_modules/zod"));
-  const [grow, , ...back] = terminal.commandsOf("docs/grow.md", 11).slice(0, 6);
+  const [grow] = terminal.commandsOf("docs/grow.md", 13);
+  const back = terminal.commandsOf("docs/grow.md#the-way-back", 4);
   expect(await runApp(terminal, APP)).toBe(PRINTED);
 
   expect(await terminal.shell(`${grow} 2>&1`)).toContain("The store is now a cluster, with 3 copies on 3 nodes.");
@@ -163,11 +164,38 @@ test("the README's figures are those of performance.md", () => {
 
 longTest("a store in another directory grows where it is", async () => {
   await using terminal = await Terminal.open();
-  const [, grow = ""] = terminal.commandsOf("docs/grow.md", 11);
+  const [, grow = ""] = terminal.commandsOf("docs/grow.md", 13);
   await runApp(terminal, OPENING.replace("./data", "./shop"));
   await terminal.shell(grow.replace("/var/lib/shop", `${terminal.folder}/shop`));
   expect(fs.lstatSync(path.join(terminal.folder, "data/up")).isSymbolicLink()).toBe(true);
   expect(await terminal.shell("npx holdfast get greeting")).toContain("hello");
+});
+
+longTest("a grown store moves to new addresses, with a token and TLS", async () => {
+  await using terminal = await Terminal.open();
+  const [grow, , node = "", coordinator = ""] = commandsOf("docs/grow.md", 13);
+  await runApp(terminal, OPENING);
+  await terminal.shell(`${grow}; npx holdfast down; mv data/up/[ABC] .; rm data/up/cluster.json`);
+  await terminal.shell(examplesOf("SECURITY.md").find(({ text }) => text.includes("openssl req"))?.text);
+  await terminal.shell(
+    "mkdir secrets; mv token ca.pem secrets; mv db1.pem secrets/cert.pem; mv db1.key secrets/key.pem",
+  );
+
+  // Here, the machines differ by their ports.
+  const onLoopback = (command: string): string =>
+    terminal
+      .withOwnPorts(command.replace(/db(\d)\.example:(\d{3})1/g, "127.0.0.1:$2$1"))
+      .replace("0.0.0.0", "127.0.0.1");
+  const withSecrets = "env HOLDFAST_SECRETS=secrets";
+  for (const [index, id] of ["A", "B", "C"].entries()) {
+    const own = node.replace("5001 --data-dir A", `500${index + 1} --data-dir ${id}`);
+    const advertised = own.replace("--advertise db1", `--advertise db${index + 1}`);
+    const started = terminal.start(onLoopback(`${withSecrets} ${advertised}`));
+    await soon(() => expect(started.printed()).toContain("listening"));
+  }
+  terminal.start(onLoopback(`${withSecrets} ${coordinator.replace("--advertise db1", "--advertise db2")}`));
+  const get = onLoopback(`${withSecrets} holdfast get greeting all --connect db2.example:7401`);
+  await soon(async () => expect(await terminal.shell(get)).toContain("hello"));
 });
 
 test("the pages install the file that npm pack makes", () => {
