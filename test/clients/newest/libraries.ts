@@ -57,7 +57,6 @@ export const TRIED: Readonly<Record<string, readonly string[]>> = {
       "koa-session",
       "koa2-ratelimit",
       "nestjs-throttler-storage-redis",
-      "nodemon",
       "Nuxt",
       "rate-limit-redis",
       "rate-limiter-flexible",

@@ -16,7 +16,6 @@ const KNOWN = [...Object.keys(TRIED), ...Object.values(NOT_TRIED).flat()].map((n
 const TABLES = [
   ["| for | libraries | adapter |", 2],
   ["These work unchanged:\n\n| for | |", 2],
-  ["| | the queue is full at |", 1],
 ] as const;
 /** The other words in those columns. */
 const FILLER = `and to with its for of except stores streams adapter delivers nothing
