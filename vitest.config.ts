@@ -19,7 +19,7 @@ import { tierOf, tiersOfMode } from "./test/support/runner/tiers.ts";
 checkNumbers(process.env);
 
 const long = process.env["HOLDFAST_LONG"] === "1";
-const SETUP = "test/support/runner/setup.ts";
+export const SETUP = "test/support/runner/setup.ts";
 const LOADER = new URL("test/support/runner/loader/register.mjs", import.meta.url).href;
 const cores = os.availableParallelism();
 /** More workers would only wait for a few long files. */
@@ -36,7 +36,11 @@ const SHORT_TEST_FLAGS = [
 ];
 
 /** With `extends`, vitest would run this file, and read all tests, again for each project. */
-function project(name: string, include: string[], options: ViteUserConfig["test"]): TestProjectInlineConfiguration {
+export function project(
+  name: string,
+  include: string[],
+  options: ViteUserConfig["test"],
+): TestProjectInlineConfiguration {
   return {
     test: {
       name,

@@ -2,11 +2,12 @@
 // groups that exist.
 //
 // A row covers the folders below its own. Once one of those has a row, its siblings need one, too.
-import { readdirSync, readFileSync } from "node:fs";
+import { readdirSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
 import { MUTANTS } from "../simulation/mutants/table.ts";
 import { SHAPES } from "../simulation/scenarios/shapes.ts";
+import { rowOf, ROWS } from "../support/runner/folders.ts";
 import { GROUPS } from "../support/runner/tiers.ts";
 
 const ROOT = path.join(import.meta.dirname, "../..");
@@ -16,33 +17,12 @@ const SOURCE_ROOTS = ["coordinator", "deploy", "shared", "storage-node"];
 const TESTS = readdirSync(path.join(ROOT, "test"), { recursive: true, encoding: "utf8" })
   .filter((name) => name.endsWith(".test.ts"))
   .map((name) => `test/${name}`);
-const ROWS = readRows();
-
-function readRows() {
-  const sections = readFileSync(path.join(ROOT, "test/README.md"), "utf8").split("\n## ");
-  const section = sections.find((text) => text.startsWith("What to run for a folder\n")) ?? "";
-  const lines = section.split("\n").filter((line) => line.startsWith("| `"));
-  return lines.map((line) => {
-    const cells = line.split("|").slice(1);
-    const [[folder = ""] = [], filters = [], shapes = [], groups = []] = cells.map(wordsOf);
-    return { folder, filters, shapes, groups };
-  });
-}
-
-function wordsOf(cell: string): string[] {
-  return cell.match(/[^\s`]+/g) ?? [];
-}
 
 /** The folder itself, and those below it that need a row. */
 function needingRows(folder: string): string[] {
   if (!ROWS.some((row) => row.folder.startsWith(`${folder}/`))) return [folder];
   const children = readdirSync(path.join(ROOT, folder), { withFileTypes: true }).filter((entry) => entry.isDirectory());
   return [folder, ...children.flatMap(({ name }) => needingRows(`${folder}/${name}`))];
-}
-
-/** The closest row. The table is sorted, so that is the last one above the file. */
-function rowOf(file: string) {
-  return ROWS.findLast(({ folder }) => file.startsWith(`${folder}/`));
 }
 
 test("every source folder has one row, in the order of their names", () => {

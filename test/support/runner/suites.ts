@@ -57,7 +57,7 @@ export function withFewSlots(files: readonly SourceFile[]): string[] {
   return tests.filter((file) => !starting.has(file) && !NEEDS_ALL_SLOTS.test(file));
 }
 
-function startingOrSkipping(files: readonly SourceFile[]): Set<string> {
+export function startingOrSkipping(files: readonly SourceFile[]): Set<string> {
   const skipping = files.filter(({ text }) => SKIPS.test(text) && SKIPS.test(codeOnly(text)));
   return withImporters([...STARTERS, ...skipping.map((file) => file.path)], files);
 }
