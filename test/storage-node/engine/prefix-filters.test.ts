@@ -90,10 +90,10 @@ describe("a filter", () => {
     expect([mayHold("here:"), mayHold("there:", OTHER_SLOT)]).toEqual([true, true]);
   });
 
-  test.each([1, 8, 64, 512])("of %i stems lets less than one absent prefix in a hundred through", (stems) => {
+  test.each([1, 8, 64, 512])("of %i stems lets less than one absent prefix in 200 through", (stems) => {
     put(numbered("user", stems));
     searchesFor();
-    expect(shareOfVainSearches()).toBeLessThan(0.01);
+    expect(shareOfVainSearches()).toBeLessThan(0.005);
   });
 
   test("takes at most 8 MiB for all slots, however many stems they have", () => {
