@@ -75,7 +75,7 @@ export class KeptCollections {
 
   #add(key: string, kept: Kept): Kept {
     this.drop(key);
-    this.#kept.set(structuredClone(key), kept); // a slice of a request would keep all of it in memory
+    this.#kept.set(copyOfKey(key), kept);
     this.#heapBytes += heapBytesOf(kept);
     this.#evict();
     return kept;
@@ -88,6 +88,11 @@ export class KeptCollections {
       this.drop(oldest);
     }
   }
+}
+
+/** A slice keeps its whole request in memory, and on Node.js 24 so does its `structuredClone`. */
+function copyOfKey(key: string): string {
+  return Buffer.from(key, "utf16le").toString("utf16le");
 }
 
 /** A character takes up to two bytes, and a short member three times what it counts in a reply. */
