@@ -256,6 +256,7 @@ test("a refusal says what to write instead, and shows no key or value", async ()
   await expect(kv.transaction(() => kv.prefix("acme:").put("plan", "1"))).rejects.toThrow(
     "use tx.put(key, value, options). If the call has a longer prefix than the transaction, add the rest to the key. ",
   );
+  await expect(kv.transaction(() => site.stream.add("secret"))).rejects.toThrow(`tx.add(stream, value). ${escape}`);
   await expect(RUNS.watchQuery(() => kv.put("secret", "secret"))).rejects.toThrow(
     `the function of watchQuery uses kv.put without its tx: make the call in the loop over the results. ${escape}`,
   );
