@@ -71,7 +71,8 @@ export class Snapshots {
     const { runner, prefix } = client;
     const get = (key: string): GetMessage => ({ op: "get", key, consistency: level });
     const beganAtMs = monotonicMs();
-    const versions = new Map<string, string | null>();
+    // In the order of the keys, and not of the answers, because `#settle` may split them.
+    const versions = new Map<string, string | null>(keys.map((key) => [key, null]));
     const tombstones = new Map<string, string | undefined>();
     let bytes = 0;
     await forEachKey(keys, (key) =>

@@ -95,7 +95,11 @@ test("MGET reads in groups if more values keep changing than a transaction holds
     for (const pair of [first, second]) await mset(pair, value);
   };
   await change();
-  intercept((op) => (op === "snapshot" ? change() : undefined));
+  intercept((op, earlier) => {
+    // The first key is answered last.
+    if (earlier.length === 0) return Promise.resolve().then(() => Promise.all(earlier.slice(1)));
+    return op === "snapshot" ? change() : undefined;
+  });
   const values = (await send(0, "MGET", ...first, ...second)) as readonly string[];
   expect(values.map((value) => Number.parseInt(value, 10))).toEqual([round - 1, round - 1, round, round]);
 });
