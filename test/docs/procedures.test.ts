@@ -161,6 +161,7 @@ describe("one cluster", () => {
     await startServer(elsewhere, keptNode);
     await startServer(elsewhere, keptCoordinator);
     await soon(() => elsewhere.shell(elsewhere.withOwnPorts(`${recover} --yes --yes --join 127.0.0.1:5002`)));
+    await soon(async () => expect(await elsewhere.shell("holdfast status")).toContain("removenode A --force"));
     await Promise.all(["A", "C"].map((id) => elsewhere.shell(`holdfast removenode ${id} --force`)));
     expect(await elsewhere.shell("holdfast get apple")).toContain("123");
   });
