@@ -1,6 +1,6 @@
 // Scripted scenarios for the early drop of one of two copies (M11).
 import { constantId } from "../mutants/thresholds.ts";
-import type { Message, Passing } from "../world/network.ts";
+import type { Passing } from "../world/network.ts";
 import { A, B, C, FIRST, KEY, resultOf, type ScriptedCluster, type Scripts, step, writes } from "./script.ts";
 
 /** The put of "unconfirmed" reaches only B, and stays in doubt. */
@@ -122,14 +122,14 @@ export const FALLBACK_SCRIPTS: Scripts = {
       cluster.put("old", { key: cluster.keyBeside(KEY) });
       slowDownRetries(cluster);
       const proposesDrop = ({ message }: Passing): boolean => String(message["state"]).includes('"as":"away"');
-      const release = cluster.hold(proposesDrop);
+      const endDelay = cluster.delay(400, proposesDrop);
       world.crashNode(A);
       cluster.send({ op: "get", key: KEY });
       cluster.runUntilSent(proposesDrop);
       world.startNode(A);
-      world.runUntil(() => (cluster.must({ op: "nodes" })["nodes"] as Message[])[0]?.["state"] === "up");
-      release();
-      world.runFor(100);
+      world.runUntil(() => world.leader!.core!.state!.operations.length === 2);
+      endDelay();
+      world.runFor(50);
       world.crashNode(A);
       return resultOf(cluster.ask({ op: "get", key: cluster.keyBeside(KEY), timeoutMs: 1_000 }));
     },
