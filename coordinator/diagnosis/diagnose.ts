@@ -66,8 +66,15 @@ function outageOf(facts: Facts, state: ClusterState): Problem | undefined {
 function noState(facts: Facts): Problem {
   const subject = missingSeats(facts);
   const isEmptied = subject.length > 0 && subject.every(({ found }) => found.is === "blank");
-  const steps = [...startSteps(subject), ...(isEmptied ? [startOver(subject)] : [])];
-  return { kind: "no state", subject, severity: "critical", steps };
+  const asked = facts.seats.map(({ seat }) => seat);
+  const answering = asked.length - subject.length;
+  const nameNodes: Step = { action: "name nodes", onlyIf: { kind: "other disk exists", seats: asked } };
+  const steps = [
+    ...startSteps(subject),
+    ...(answering > 0 ? [nameNodes] : []),
+    ...(isEmptied ? [startOver(subject)] : []),
+  ];
+  return { kind: "no state", answering, subject, severity: "critical", steps };
 }
 
 function noMajority(facts: Facts, { voters }: ClusterState): Problem {

@@ -100,6 +100,8 @@ function instructionOf(step: Step, setup: Setup): Instruction {
       return { text: `free some space on that disk${step.acceptsDeletes ? ", or delete keys" : ""}`, commands: [] };
     case "start":
       return startInstruction(step, setup);
+    case "name nodes":
+      return { text: "start those, and start the coordinator again with one --join for each node", commands: [] };
     case "start coordinator":
       return coordinatorInstruction(step, setup);
     case "switch cluster":
@@ -131,6 +133,7 @@ function correctionOf({ found }: Seat): string {
 function conditionText({ kind, seats }: Condition): string {
   const isOne = seats.length === 1;
   const which = seats.some(({ found }) => found.is === "old") ? "newest data" : "data";
+  if (kind === "other disk exists") return `If the cluster has other nodes than ${namesOf(seats)}`;
   if (kind === "any disk exists") return `If ${namesOf(seats)} still ${isOne ? "has its" : "have their"} ${which}`;
   return `Only if the ${which} of ${namesOf(seats)} is lost for good`;
 }

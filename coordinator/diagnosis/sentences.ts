@@ -9,7 +9,7 @@ import { isCoordinator } from "./facts.ts";
 export const SEE_STATUS = "`status` has the next step";
 
 export const TITLES: Readonly<Record<Problem["kind"], string>> = {
-  "no state": "No node answers",
+  "no state": "Nodes missing",
   "no majority": "No majority",
   "no coordinator": "No coordinator",
   election: "No leader",
@@ -37,7 +37,9 @@ export function sentenceOf(problem: Problem): string {
   if ("detail" in problem) return problem.kind === "damage" ? `${names} is damaged: ${problem.detail}` : problem.detail;
   switch (problem.kind) {
     case "no state":
-      return "no node with the data of the cluster answers";
+      return problem.answering === 0
+        ? "no node with the data of the cluster answers"
+        : "no node that answers has the cluster state";
     case "no majority":
       return `there is no majority without ${names}: ${problem.answering} of ${countOf(problem.voters, "vote")}`;
     case "no coordinator":

@@ -107,9 +107,10 @@ function seatOfVote({ id, address }: Voter, survey: Survey): Seat {
 }
 
 function seatsWithoutState(cluster: string, { answers, failures }: Survey): Seat[] {
-  const strangers = answers.filter((answer) => isNode(answer) && answer.cluster !== cluster);
+  const presence = (node: RespondingNode): Presence =>
+    node.cluster === cluster ? { is: "own" } : presenceOf({ id: "" }, cluster, node);
   const seats = [
-    ...strangers.map((one) => ({ id: "", address: one.address, found: presenceOf({ id: "" }, cluster, one) })),
+    ...answers.filter(isNode).map((node) => ({ id: "", address: node.address, found: presence(node) })),
     ...[...failures].map(([address, found]) => ({ id: "", address, found })),
   ];
   return seats.toSorted((one, other) => one.address.localeCompare(other.address, "en"));

@@ -51,8 +51,8 @@ export type NoteKind =
   | "secrets";
 
 export type Finding =
-  /** No node with the cluster state answers. */
-  | { readonly kind: "no state" }
+  /** None of the `answering` nodes has the cluster state. Only voters keep it through a restart. */
+  | { readonly kind: "no state"; readonly answering: number }
   | { readonly kind: "no majority"; readonly answering: number; readonly voters: number }
   | { readonly kind: "no coordinator" }
   | { readonly kind: "keys unavailable"; readonly slots: number }
@@ -77,7 +77,7 @@ export type Problem = Finding & {
 
 /** What only the operator knows. A seat's disk is its newest data, or the file of its vote. */
 export interface Condition {
-  readonly kind: "any disk exists" | "all disks gone";
+  readonly kind: "any disk exists" | "all disks gone" | "other disk exists";
   readonly seats: readonly Seat[];
 }
 
@@ -116,6 +116,8 @@ export type Action =
   | { readonly action: "free space"; readonly acceptsDeletes: boolean }
   /** Start those whose disks exist, on those disks. */
   | { readonly action: "start"; readonly seats: readonly Seat[] }
+  /** Start the nodes that were not asked, and give a coordinator the addresses of all. */
+  | { readonly action: "name nodes" }
   /** `address` is where the last leader listened, if that is free. */
   | {
       readonly action: "start coordinator";

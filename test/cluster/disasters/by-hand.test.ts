@@ -80,6 +80,21 @@ describe.runIf(HAS_PRIVATE_NETWORKS)("by hand", () => {
     expect(await terminal.keysWithout("paid")).toEqual([]);
   });
 
+  test("after a power cut, a coordinator without files only knows a node that has no vote", async () => {
+    const { terminal, cluster } = await startByHand(4, 3);
+    await terminal.kill("serve", "5001", "5002", "5003", "5004");
+    await terminal.must("rm -r data/cluster.json*");
+    await terminal.start("./node_server 5001", "./node_server 5002", "./node_server 5003", "./node_server 5004");
+    await terminal.start(`${SERVE} --join 127.0.0.1:5004`);
+    const { text } = await terminal.type("./runtime status");
+    expect(text.replaceAll(/\s+/g, " ")).toMatch(/other nodes than the node at \S+:5004, .* one --join for each node/);
+
+    await terminal.kill("serve");
+    await terminal.start(`${SERVE} ${[5001, 5002, 5003, 5004].map((port) => `--join 127.0.0.1:${port}`).join(" ")}`);
+    expect(await followStatus(terminal, { cluster, lost: [] })).toEqual([]);
+    expect(await terminal.keysWithout("paid")).toEqual([]);
+  });
+
   test("the coordinator's files are lost, and a blank one runs at its address", async () => {
     const { terminal, cluster } = await startByHand(3, 3);
     await terminal.kill("serve");

@@ -55,6 +55,10 @@ function start(ids: string): Step {
   return { action: "start", seats: seatsOf(ids), onlyIf: { kind: "any disk exists", seats: seatsOf(ids) } };
 }
 
+function nameNodes(asked: string): Step {
+  return { action: "name nodes", onlyIf: { kind: "other disk exists", seats: seatsOf(asked) } };
+}
+
 function startOver(ids: string): Step {
   return { action: "start over", ...ifGone(ids), loses: [{ what: "everything" }] };
 }
@@ -98,9 +102,13 @@ test.each<[string, Record<string, Presence>, Step[]]>([
   ["starts over if all nodes are blank", { A: BLANK, B: BLANK }, [start("AB"), startOver("AB")]],
   ["does not start over while a stopped node may have it", { A: BLANK, B: STOPPED }, [start("AB")]],
   ["has no step if no address is known", {}, []],
+  ["asks for the other nodes if only one without a vote is known", { D: OWN }, [nameNodes("D")]],
+  ["asks for them before it starts over", { B: BLANK, D: OWN }, [start("B"), nameNodes("BD"), startOver("B")]],
 ])("a cluster without a state %s", (_name, found, steps) => {
-  const subject = seatsOf(Object.keys(found).join(""));
-  expect(outageIn(found, { state: undefined })).toEqual({ kind: "no state", severity: "critical", subject, steps });
+  const ids = Object.keys(found);
+  const subject = seatsOf(ids.filter((id) => found[id] !== OWN).join(""));
+  const problem = { kind: "no state", answering: ids.length - subject.length, severity: "critical", subject, steps };
+  expect(outageIn(found, { state: undefined })).toEqual(problem);
 });
 
 describe("without a majority", () => {

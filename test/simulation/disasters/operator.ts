@@ -34,6 +34,7 @@ export class Operator {
 
   holds(condition: Condition | undefined): boolean {
     if (!condition) return true;
+    if (condition.kind === "other disk exists") return this.#disksBeside(condition.seats).length > 0;
     const exists = condition.seats.some((seat) => this.#diskOf(seat) ?? this.#holderOf(seat));
     return exists === (condition.kind === "any disk exists");
   }
@@ -47,6 +48,13 @@ export class Operator {
     return [...atHand].find((disk) => disk.control.identity.incarnation === incarnation && !oldCopies.has(disk));
   }
 
+  /** The disks of the cluster that belong to other machines than these. */
+  #disksBeside(seats: readonly Seat[]): Seat[] {
+    const others = [...this.#site.world.nodes.keys()].filter((one) => !seats.some(({ address }) => address === one));
+    const found = { is: "blank" } as const;
+    return others.map((address) => ({ id: "", address, found })).filter((seat) => this.#diskOf(seat));
+  }
+
   /** The coordinator that has the file of this vote. */
   #holderOf(seat: Seat): string | undefined {
     if (!isCoordinator(seat)) return undefined;
@@ -58,6 +66,8 @@ export class Operator {
     switch (step.action) {
       case "start":
         return this.#start(step.seats);
+      case "name nodes":
+        return this.#nameNodes(step.onlyIf?.seats ?? []);
       case "start coordinator":
         return this.#startCoordinator(step.address ?? this.#freeCoordinatorAddress(), step.via);
       case "join":
@@ -101,6 +111,13 @@ export class Operator {
       if (running !== undefined) site.world.crashNode(running);
       site.startNode(seat.address, disk);
     }
+  }
+
+  #nameNodes(asked: readonly Seat[]): void {
+    const site = this.#site;
+    this.#start(this.#disksBeside(asked));
+    for (const coordinator of site.coordinatorsOf(site.cluster).slice(0, 1))
+      site.startCoordinator(coordinator.process.name, ...site.world.nodes.keys());
   }
 
   /** `status` says to move the files of a cluster aside that a blank coordinator has created. */

@@ -150,10 +150,12 @@ export class Site {
     coordinator.voterFile = undefined;
   }
 
-  /** @param via The node of `--join`, which names the cluster if there is no cluster file. */
-  startCoordinator(address: string, via?: string): void {
+  /** @param join The nodes of `--join`. The first names the cluster if there is no cluster file. */
+  startCoordinator(address: string, ...join: readonly string[]): void {
     const coordinator = this.coordinator(address);
+    const [via] = join;
     coordinator.crash();
+    coordinator.join = join;
     if (via !== undefined && !coordinator.clusterFile) {
       const { cluster, others = [] } = this.world.ask({ op: "hello" }, 5_000, via);
       const addresses = [via, ...(others as readonly string[])];

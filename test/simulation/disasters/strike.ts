@@ -62,7 +62,7 @@ function build(site: Site, { nodes, copies, coordinators }: Disaster): Victim[] 
     return { fate, address };
   });
   site.cluster = site.coordinator(COORDINATORS[0]).clusterFile?.cluster;
-  if (coordinators.length > 1) site.startCoordinator(COORDINATORS[1], victims[0]?.address);
+  if (coordinators.length > 1) site.startCoordinator(COORDINATORS[1], victims[0]!.address);
   world.runFor(ROUND_MS);
   return victims;
 }

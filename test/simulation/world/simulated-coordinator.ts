@@ -54,6 +54,8 @@ export class SimulatedCoordinator {
   diskFull = false;
   /** `--advertise`, from its next start on. */
   advertise: string | undefined;
+  /** `--join`, from its next start on. */
+  join: readonly string[] = [];
   core: Coordinator | undefined;
   owner = "" as OwnerId;
   readonly #host: CoordinatorHost;
@@ -106,7 +108,7 @@ export class SimulatedCoordinator {
         owner: this.owner,
         address: this.advertise ?? this.process.name,
         clusterFile: this.clusterFile,
-        join: [],
+        join: this.join,
         voterFile: this.voterFile,
         voterId: `coordinator:${uuid(random)}`,
         valueBytesMax: VALUE_BYTES_MAX_DEFAULT,
