@@ -32,7 +32,7 @@ import { type Facts, isCoordinator, type Note, type SeatFacts } from "./facts.ts
 
 const WAIT: Step = { action: "wait" };
 
-/** The most severe problem comes first. */
+/** The most severe problem comes first. One that only waits may need the step of another. */
 export function diagnose(facts: Facts): Problem[] {
   const { state, seats, notes } = facts;
   const outage = state ? outageOf(facts, state) : noState(facts);
@@ -42,7 +42,9 @@ export function diagnose(facts: Facts): Problem[] {
     ...(state && !outage ? missingCopies(facts, state) : []),
     ...notes.map(problemOfNote),
   ];
-  return problems.toSorted((one, other) => SEVERITIES.indexOf(one.severity) - SEVERITIES.indexOf(other.severity));
+  const rank = ({ severity }: Problem): number => SEVERITIES.indexOf(severity);
+  const waits = ({ steps }: Problem): number => Number(steps[0] === WAIT);
+  return problems.toSorted((one, other) => rank(one) - rank(other) || waits(one) - waits(other));
 }
 
 export function problemOfNote(note: Note): Problem {

@@ -79,6 +79,11 @@ test("the most severe problem comes first, and of the notes only an election is 
   ]);
 });
 
+test("a problem that only waits comes after one with a step, for which it may be waiting", () => {
+  const facts = factsOf({ A: OWN, B: BLANK, D: STOPPED }, { slots: ["A"], changes: [{ op: "removenode", node: "B" }] });
+  expect(diagnose(facts).map(({ steps }) => steps[0])).toEqual([start("D"), { action: "wait" }]);
+});
+
 test("missing copies are a problem only once the outage is over", () => {
   const kindsWith = (B: Presence): string[] => {
     const facts = factsOf({ A: OWN, B }, { slots: ["B"] });
