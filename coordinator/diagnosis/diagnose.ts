@@ -295,9 +295,11 @@ function missingSeats({ seats }: Facts): Seat[] {
   return seats.map(({ seat }) => seat).filter(({ found }) => found.is !== "own");
 }
 
-/** The address of a member that answers with its own disk. */
-function answeringNode({ seats }: Facts): string | undefined {
-  return seats.find(({ seat }) => seat.found.is === "own" && !isCoordinator(seat))?.seat.address;
+/** The address of a member that answers with its own disk. A voter surely has the cluster state. */
+function answeringNode({ seats, state }: Facts): string | undefined {
+  const nodes = seats.map(({ seat }) => seat).filter((seat) => seat.found.is === "own" && !isCoordinator(seat));
+  const voter = nodes.find((node) => state?.voters.some(({ id }) => id === node.id));
+  return (voter ?? nodes[0])?.address;
 }
 
 function removalsOf(id: string, { operations }: ClusterState): TopologyOperation[] {

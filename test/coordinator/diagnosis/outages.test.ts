@@ -160,6 +160,11 @@ describe("without a coordinator", () => {
     expect(outage).toEqual({ kind: "no coordinator", severity: "critical", subject: [], steps: [step] });
   });
 
+  test("it joins at a voter, because another node may have lost the cluster state in a restart", () => {
+    const outage = outageIn({ A: OWN, B: OWN, C: OWN, D: OWN }, { ...NONE, voters: "BCD" });
+    expect(outage?.steps).toMatchObject([{ action: "start coordinator", via: "B:5001" }]);
+  });
+
   test("the nodes are started first if none answers", () => {
     expect(outageIn({ A: STOPPED }, { ...NONE, voters: "" })?.steps).toEqual([start("A")]);
   });
