@@ -1,6 +1,7 @@
 // Builds the cluster of a disaster, lets it work, and then strikes it.
 import { assert } from "../../../shared/assert.ts";
 import { votesNeeded } from "../../../shared/model/cluster-state.ts";
+import { pick } from "../world/random.ts";
 import { type CoordinatorFate, type Disaster, keepsOwnDisk, type NodeFate, ROUNDS } from "./disaster.ts";
 import type { Ledger } from "./ledger.ts";
 import { COORDINATORS, type Disk, Site } from "./site.ts";
@@ -142,8 +143,9 @@ function strikeCoordinator(site: Site, address: string, fate: CoordinatorFate): 
   site.loseFiles(address);
   if (fate === "blank") return site.startCoordinator(address);
   // Without a node of the cluster, `--join` fails.
-  const via = [...site.world.nodes].find(
+  const running = [...site.world.nodes].filter(
     ([, { process, disk }]) => process.up && disk.control.identity.cluster === site.cluster,
   );
-  if (fate === "joined" && via) site.startCoordinator(address, via[0]);
+  const via = fate === "joined" ? pick(site.world.random, running) : undefined;
+  if (via) site.startCoordinator(address, via[0]);
 }
