@@ -98,13 +98,16 @@ function startCommand(seat: Seat, setup: Setup): string | undefined {
 }
 
 export function coordinatorInstruction(step: StepOf<"start coordinator">, setup: Setup): Instruction {
-  const { via, address = "", usesEtcd } = step;
-  if (setup.up) return { text: "start one", commands: [upCommand([], setup.up, setup)] };
-  if (usesEtcd) return { text: "start one, with the --state of this cluster", commands: [] };
-  if (localPort(via) === undefined) return { text: `start one as usual, with --join ${via}`, commands: [] };
+  const { via, address = "", mayHang, usesEtcd } = step;
+  const text = mayHang
+    ? `if the coordinator at ${address} is suspended or hangs, stop it. Then start one`
+    : "start one";
+  if (setup.up) return { text, commands: [upCommand([], setup.up, setup)] };
+  if (usesEtcd) return { text: `${text}, with the --state of this cluster`, commands: [] };
+  if (localPort(via) === undefined) return { text: `${text} as usual, with --join ${via}`, commands: [] };
   const port = localPort(address);
   const args = ["serve", ...(port === undefined ? [] : ["--port", port]), "--join", via, ...setup.clusterFile];
-  return { text: "start one", commands: [server("runtime", args, setup)] };
+  return { text, commands: [server("runtime", args, setup)] };
 }
 
 export function switchInstruction({ via, file }: StepOf<"switch cluster">, setup: Setup): Instruction {

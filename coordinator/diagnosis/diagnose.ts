@@ -99,9 +99,10 @@ function regainMajority(facts: Facts, gone: readonly Seat[]): Step {
 function noCoordinator(facts: Facts, { leader: { address }, voters }: ClusterState): Problem {
   const via = answeringNode(facts);
   const isTaken = facts.outsiders.some((outsider) => outsider.address === address);
+  const place = !isTaken && { address, ...(facts.mayLeaderHang === true && { mayHang: true as const }) };
   const steps: Step[] =
     via !== undefined
-      ? [{ action: "start coordinator", via, ...(!isTaken && { address }), usesEtcd: voters.length === 0 }]
+      ? [{ action: "start coordinator", via, ...place, usesEtcd: voters.length === 0 }]
       : startSteps(missingSeats(facts));
   return { kind: "no coordinator", subject: [], severity: "critical", steps };
 }

@@ -11,6 +11,8 @@ export interface Facts {
   readonly state: ClusterState | undefined;
   /** The address of a coordinator, if no node or vote that answers has that state. */
   readonly rememberedBy?: string | undefined;
+  /** Whether the last leader's address neither answers nor refuses, like a suspended process. */
+  readonly mayLeaderHang?: boolean;
   /** The members, and the votes of coordinators. Without a state: the addresses that were asked. */
   readonly seats: readonly SeatFacts[];
   /** Whether enough voters answer, or none are needed. */

@@ -68,10 +68,12 @@ export function factsOfSurvey(cluster: string, survey: Survey, known?: ClusterSt
   );
   const answering = voters.filter(({ id }) => votes.some(({ voter }) => voter === id));
   const others = survey.answers.filter(({ address }) => !seats.some((seat) => seat.address === address));
+  const leader = state && survey.failures.get(state.leader.address);
   return {
     coordinator: ours.some((answer) => !isNode(answer)) ? "waits" : "unknown",
     state,
     rememberedBy: newest?.rememberedBy,
+    mayLeaderHang: leader?.is === "silent" && leader.why.reason === "no answer",
     seats: seats.map((seat) => ({ seat, isDown: seat.found.is !== "own" })),
     hasMajority: voters.length === 0 || answering.length >= votesNeeded(voters),
     outsiders: others.map((one) => ({ address: one.address, isBlankNode: isNode(one) && one.cluster === null })),

@@ -123,6 +123,8 @@ export type Action =
       readonly action: "start coordinator";
       readonly via: string;
       readonly address?: string;
+      /** The last leader may still hold that address. */
+      readonly mayHang?: true;
       readonly usesEtcd: boolean;
     }
   /** Let the coordinator leave this cluster for that of the node at `via`. */

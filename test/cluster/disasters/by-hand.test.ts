@@ -80,6 +80,14 @@ describe.runIf(HAS_PRIVATE_NETWORKS)("by hand", () => {
     expect(await terminal.keysWithout("paid")).toEqual([]);
   });
 
+  test("the coordinator is suspended, so a new one could not have its port", async () => {
+    const { terminal } = await startByHand(3, 3);
+    const pid = processWith("serve")!;
+    process.kill(pid, "SIGSTOP");
+    const { text } = await terminal.type("./runtime status").finally(() => process.kill(pid, "SIGCONT"));
+    expect(text).toMatch(/If the coordinator at \S+:7401 is suspended or hangs, stop it\./);
+  });
+
   test("after a power cut, a coordinator without files only knows a node that has no vote", async () => {
     const { terminal, cluster } = await startByHand(4, 3);
     await terminal.kill("serve", "5001", "5002", "5003", "5004");
