@@ -71,9 +71,12 @@ export function startInstruction({ seats }: StepOf<"start">, setup: Setup): Inst
       seat.id === "" ||
       (seat.found.is === "silent" && directoryOfUp(seat, up, setup)?.incarnation === seat.incarnation);
     const filesOf = (seat: Seat): string => `${up.directory}/${isCoordinator(seat) ? "cluster.json.voter*" : seat.id}`;
-    const away = seats.filter((seat) => !isInPlace(seat)).map(filesOf);
+    const away = seats.filter((seat) => !isInPlace(seat));
+    const inTheWay = away.filter((seat) => directoryOfUp(seat, up, setup)).map(filesOf);
     const stop = displaced.length > 0 ? "stop the cluster with `down`, " : "";
-    const text = away.length === 0 ? `start ${them}` : `${stop}put back ${listOf(away)}, and start ${them}`;
+    const move = inTheWay.length > 0 ? `move ${listOf(inTheWay)} aside, ` : "";
+    const restore = away.length > 0 ? `${stop}${move}put back ${listOf(away.map(filesOf))}, and ` : "";
+    const text = `${restore}start ${them}`;
     return { text, commands: [upCommand([], up, setup)] };
   }
   // M10: the return of one disk would let the cluster replace the others.
@@ -82,7 +85,10 @@ export function startInstruction({ seats }: StepOf<"start">, setup: Setup): Inst
   const first = displaced.length > 0 ? `${check}stop what runs in ${their} place, and ` : "";
   const unknown = seats.filter((_seat, index) => commands[index] === undefined);
   const isPartial = unknown.length > 0 && unknown.length < seats.length;
-  const how = unknown.length === 0 ? "" : ` with ${their} own data${isPartial ? `, ${namesOf(unknown)} as usual` : ""}`;
+  const how =
+    unknown.length === 0
+      ? ""
+      : ` with ${their} own data${isPartial ? `. There is no command for ${namesOf(unknown)}` : ""}`;
   return { text: `${first}start ${them}${how}`, commands: [...new Set(commands.filter((one) => one !== undefined))] };
 }
 

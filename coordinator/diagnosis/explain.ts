@@ -71,7 +71,7 @@ function stepForRunning(seat: Seat, setup: Setup): ExplainedStep | undefined {
   const name = capitalized(namesOf([seat]));
   const held = `${directory.holder === "" ? "a process" : `process ${directory.holder}`} holds ${directory.path}`;
   if (found.why.reason !== "refused") {
-    const sentence = `${name} runs: ${held}. Check that process, its machine and the network.`;
+    const sentence = `${name} runs: ${held}. Check whether it is suspended or hangs, and check the network.`;
     return { action: "correct", seat, sentence, commands: [] };
   }
   const advice = "Wait. If that lasts, check its log, its port and its --host";
@@ -131,10 +131,9 @@ function correctionOf({ found }: Seat): string {
 }
 
 function conditionText({ kind, seats }: Condition): string {
-  const isOne = seats.length === 1;
   const which = seats.some(({ found }) => found.is === "old") ? "newest data" : "data";
   if (kind === "other disk exists") return `If the cluster has other nodes than ${namesOf(seats)}`;
-  if (kind === "any disk exists") return `If ${namesOf(seats)} still ${isOne ? "has its" : "have their"} ${which}`;
+  if (kind === "any disk exists") return `If ${namesOf(seats, "or")} still has its ${which}`;
   return `Only if the ${which} of ${namesOf(seats)} is lost for good`;
 }
 

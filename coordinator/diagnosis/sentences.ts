@@ -116,11 +116,13 @@ function nameOf(seat: Pick<Seat, "id" | "address">): string {
 }
 
 /** `node B and node C`. */
-export function namesOf(seats: readonly Pick<Seat, "id" | "address">[]): string {
+export function namesOf(seats: readonly Pick<Seat, "id" | "address">[], joint: "and" | "or" = "and"): string {
   const isUnnamed = seats.length > 1 && seats.every(({ id }) => id === "");
-  return isUnnamed ? `the nodes at ${listOf(seats.map(({ address }) => address))}` : listOf(seats.map(nameOf));
+  if (!isUnnamed) return listOf(seats.map(nameOf), joint);
+  const addresses = seats.map(({ address }) => address);
+  return `the ${joint === "or" ? "node" : "nodes"} at ${listOf(addresses, joint)}`;
 }
 
-export function listOf(words: readonly string[]): string {
-  return words.length < 3 ? words.join(" and ") : `${words.slice(0, -1).join(", ")} and ${words.at(-1)}`;
+export function listOf(words: readonly string[], joint: "and" | "or" = "and"): string {
+  return words.length < 2 ? words.join("") : `${words.slice(0, -1).join(", ")} ${joint} ${words.at(-1)}`;
 }

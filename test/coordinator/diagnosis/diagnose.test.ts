@@ -120,6 +120,22 @@ test("a node that has replaced one of `up` by hand is started by hand", () => {
   expect(commandsOf(factsOf([OWN, OWN, STOPPED]), setup)[0]).toEqual(["./runtime up --detach"]);
 });
 
+test("the step that starts two nodes also applies if only one has its data", () => {
+  const [problem] = diagnose(factsOf([STOPPED, STOPPED, OWN]));
+  expect(explain(problem!, BY_HAND).steps[0]).toMatchObject({
+    sentence: expect.stringMatching(/^If node A or node B still has its data, .* no command for node A:$/),
+    commands: ["./node_server 5002 &"],
+  });
+});
+
+test("under `up`, a directory that is in the way is moved aside before the right one is put back", () => {
+  const directories = [{ path: "data/up/B", incarnation: "a blank disk", port: undefined }];
+  const [problem] = diagnose(factsOf([OWN, BLANK, STOPPED]));
+  expect(explain(problem!, { ...UNDER_UP, directories }).steps[0]?.sentence).toContain(
+    "move data/up/B aside, put back data/up/B and data/up/C",
+  );
+});
+
 test("under `up`, a lost vote is put back with the directories", () => {
   const facts = factsOf([OWN, STOPPED, OWN], "AB");
   const seat = { id: "coordinator:1", address: "127.0.0.1:7401", found: BLANK };
