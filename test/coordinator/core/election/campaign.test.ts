@@ -59,7 +59,8 @@ test("a node that was removed does not take the place of another one with its na
     redial: () => undefined,
   } as unknown as Voters;
   const members = [{ id: "A", incarnation: "new", address: "new:1" }];
-  const state = { cluster: "c", members, slots: [], voters: [voter("B")] } as unknown as ClusterState;
+  const leader = { address: "me:1" };
+  const state = { cluster: "c", leader, members, slots: [], voters: [voter("B")] } as unknown as ClusterState;
   const candidate = { voters, timers: new Timers(0), cluster: "c", knownAddresses: ["old:1"], address: "me:1" };
   run(
     campaign(candidate as unknown as VoterCandidate, { newest: { ballot: [1, 1], state }, minEpoch: 1, prevote: true }),
