@@ -20,8 +20,8 @@ export async function copyPackage(installed: string): Promise<void> {
   const filter = (file: string): boolean => !file.endsWith(".d.ts");
   for (const name of [...PROGRAMS, ...BUILT])
     fs.cpSync(path.join(ROOT, name), path.join(installed, name), { recursive: true, filter });
-  await deleteUnpacked(installed);
   await compileClient(installed);
+  await deleteUnpacked(installed);
 }
 
 async function deleteUnpacked(installed: string): Promise<void> {
@@ -41,7 +41,7 @@ async function compileClient(installed: string): Promise<void> {
   };
   await buildClientPackage(installed, async (args) => {
     const moved = args.map((arg) => (arg.startsWith("dist/") ? path.join(installed, arg) : arg));
-    if (args.includes("commonjs")) await run(path.join(ROOT, "node_modules/.bin/tsc"), moved, { cwd: ROOT });
+    await run(path.join(ROOT, "node_modules/.bin/tsc"), moved, { cwd: ROOT });
     return true;
   });
 }
