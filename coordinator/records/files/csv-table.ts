@@ -30,10 +30,12 @@ export interface Table {
   readonly above: readonly Cells[];
 }
 
-interface Header extends Cells {
+interface Header {
+  readonly number: number;
+  /** As it is in the file, with its padding. */
+  readonly raw: string;
   readonly separator: string;
   readonly score: number;
-  readonly isQuoted: boolean;
   readonly start: Start;
   readonly above: readonly Cells[];
 }
@@ -60,15 +62,16 @@ export function tableIn(
   const text = whole.slice(preamble.length);
   const header = headerIn(text.slice(0, SEARCHED_CHARS), named === undefined ? SEPARATORS : [named], names);
   const { separator, above } = header;
-  const padding = separator === "\t" ? undefined : paddingOf(header.cells, separator);
+  const padding = separator === "\t" ? undefined : paddingOf(outlineOf(header.raw, separator), separator);
   if (padding) remarks.assume("spaces beside separators are dropped, as in the header", `row ${header.number}`);
+  const isQuoted = /"\w+"/.test(header.raw);
   const rows: Cells[] = [];
   for (const { number } of above) remarks.assume("rows above the header are skipped", `row ${number}`);
   // The parser builds an error for each row that differs in width from its first, which is slow.
   const broken = eachRow(text, header.start, { delimiter: separator, padding }, (row, raw) => {
     onParsed(rows.length);
     checkHeap(rows.length);
-    const mayHaveEmptyText = !header.isQuoted && raw.includes('""') && row.cells.includes("");
+    const mayHaveEmptyText = !isQuoted && raw.includes('""') && row.cells.includes("");
     rows.push(mayHaveEmptyText ? { ...row, emptyTexts: emptyTextsIn(raw, separator) } : row);
   });
   // Without a header, it may be no CSV at all, and the first row shows that best.
@@ -79,38 +82,43 @@ export function tableIn(
 function headerIn(text: string, separators: readonly string[], names: FieldNames): Header {
   let best: Header = {
     number: 0,
-    cells: [],
+    raw: "",
     separator: separators[0] ?? ",",
     score: 0,
-    isQuoted: false,
     start: TOP,
     above: [],
   };
   for (const separator of separators) {
     const above: Cells[] = [];
-    eachRow(text, TOP, { delimiter: separator, relax_quotes: true }, (row, raw, start) => {
+    // Without `ltrim`, a quote after padding would not protect the separators in its cell.
+    eachRow(text, TOP, { delimiter: separator, relax_quotes: true, ltrim: true }, (row, raw, start) => {
       if (above.length > IMPORT_TITLE_ROWS_MAX) return;
       const titles = row.cells.map((cell) => textIn(roughlyUnpadded(cell)));
       // A close match counts twice, so that a title such as "Name:" loses to a header.
       const close = new Set(titles.flatMap((title) => names.find(title) ?? [])).size;
       const score = close + new Set(names.match(titles).values()).size;
       if (score > best.score || (score === best.score && row.number < best.number))
-        best = { ...row, separator, score, isQuoted: /"\w+"/.test(raw), start, above: [...above] };
+        best = { number: row.number, raw, separator, score, start, above: [...above] };
       above.push({ ...row, cells: row.cells.map(roughlyUnpadded) });
     });
   }
   return best;
 }
 
-/** Beside padding, the parser leaves the quotes in the cell. */
+/** Before padding, the parser leaves the quotes in the cell. */
 function roughlyUnpadded(cell: string): string {
-  return cell.replace(/^[ \t]*"(.*)" *$/, (_, text: string) => text.replaceAll('""', '"'));
+  return cell.replace(/^"(.*)" +$/s, (_, text: string) => text.replaceAll('""', '"'));
 }
 
 /** The parser's `cast` could tell, but makes it several times slower. */
 function emptyTextsIn(raw: string, separator: string): number[] {
-  const cells = raw.replace(/"[^"]*"/g, (quoted) => (quoted === '""' ? quoted : "x")).split(separator);
-  return cells.flatMap((cell, column) => (cell.trim() === '""' ? [column] : []));
+  return outlineOf(raw, separator).flatMap((cell, column) => (cell.trim() === '""' ? [column] : []));
+}
+
+/** The cells of a row with their padding, and with an `x` for each quoted text that is not empty. */
+function outlineOf(raw: string, separator: string): string[] {
+  const unquoted = raw.replace(/"[^"]*"/g, (quoted) => (quoted === '""' ? quoted : "x"));
+  return unquoted.replace(/[\r\n]/g, "").split(separator);
 }
 
 /** Visits the rows that are not empty, up to the first that is no CSV. */

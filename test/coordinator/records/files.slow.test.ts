@@ -140,6 +140,8 @@ test.for([
   ["row 1: may be a record, but the header is below it, in row 2", "2,b,1\nid,email,age\n3,c,1"],
   ["row 1: may be a record, but the header is below it, in row 3", "2,b\n3,c\nid,email"],
   ["row 1: may be a record", "2,,1,,\nid,email,age,,\n3,c,1,,"],
+  ["row 1: may be a record", '2, "b, c", 1\nid, email, age\n3, c, 1'],
+  ["row 1: may be a record", '2, "b\nc", 1\nid, email, age\n3, c, 1'],
   ['row 2: "x" is in column 3', "email,age,\nb,1,x"],
   ["row 3: a quote is never closed", 'email,age\n"b\nb",1\n"c,2\n'],
   ["line 2: has the same id as line 1", ndjson([BOB, BOB])],

@@ -161,7 +161,7 @@ export const SHEETS = fc
     const rowOf = (person: Person): string[] => columns.map((name) => name && cellOf(person, name));
     const rows = [
       ...(title.length > 0 ? [title] : []),
-      ...(mishap === "sorted" ? [rowOf({ ...EXAMPLE, id: "first" })] : []),
+      ...(mishap === "sorted" ? [rowOf({ ...EXAMPLE, id: "first", name: drawn[0]!.name, tags: drawn[0]!.tags })] : []),
       header,
       ...records.map(rowOf),
       ...(mishap === "joined" ? [header] : []),
