@@ -6,6 +6,7 @@ import { accepts, type JsonType, typeOf } from "../json-types.ts";
 import type { FieldType, FieldTypes } from "./rows.ts";
 
 export const DAY = /^\d{4}-\d\d-\d\d$/;
+const UNPADDED = /^[1-9]\d*$/;
 
 interface FieldShape {
   readonly types: Set<JsonType>;
@@ -14,6 +15,8 @@ interface FieldShape {
   hasOnlyDays: boolean;
   /** The length of a text such as 01234, whose zeros spreadsheets drop. 0 if there is none. */
   paddedDigits: number;
+  /** The length of the shortest text of digits without a leading zero. */
+  fewestDigits: number;
 }
 
 export class Shape implements FieldTypes {
@@ -25,7 +28,13 @@ export class Shape implements FieldTypes {
     this.records++;
     for (const [name, value] of Object.entries(record)) {
       if (!this.fields.has(name) && this.fields.size < RECORDS_FIELDS_MAX)
-        this.fields.set(name, { types: new Set(), records: 0, hasOnlyDays: true, paddedDigits: 0 });
+        this.fields.set(name, {
+          types: new Set(),
+          records: 0,
+          hasOnlyDays: true,
+          paddedDigits: 0,
+          fewestDigits: Infinity,
+        });
       const field = this.fields.get(name);
       if (!field) continue;
       field.records++;
@@ -33,6 +42,7 @@ export class Shape implements FieldTypes {
       if (typeof value !== "string") continue;
       field.hasOnlyDays &&= DAY.test(value);
       if (/^0\d+$/.test(value)) field.paddedDigits = value.length;
+      if (UNPADDED.test(value)) field.fewestDigits = Math.min(field.fewestDigits, value.length);
     }
   }
 
@@ -65,8 +75,11 @@ export class Shape implements FieldTypes {
       const [field, held] = [this.fields.get(name), this.otherTypes(name, value)];
       if (!field) yield `${name} is not a field of the stored records`;
       else if (held.length > 0) yield `${name} has the type ${typeOf(value)}, not ${held.join(" or ")}`;
-      else if (typeof value === "string" && value.length < field.paddedDigits && /^[1-9]\d*$/.test(value))
-        yield `${name} may have lost its leading zeros`;
+      else if (typeof value === "string" && isTooShort(value, field)) yield `${name} may have lost its leading zeros`;
     }
   }
+}
+
+function isTooShort(text: string, { paddedDigits, fewestDigits }: FieldShape): boolean {
+  return UNPADDED.test(text) && text.length < Math.min(paddedDigits, fewestDigits);
 }

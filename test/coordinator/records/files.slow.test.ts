@@ -213,6 +213,16 @@ test("it warns of rows without ids, and of those unlike the stored records", asy
   expect(errors).toMatch(/email is missing.*age has the type text.*leading zeros.*mail is not.*1 row without an id/s);
 });
 
+test("a number is not suspected of lost zeros if the stored records have one as short", async () => {
+  await users.insertMany([
+    { ...ANN, zip: "01234" },
+    { ...BOB, zip: "123" },
+  ]);
+  const row = (zip: string): string => ndjson([{ ...BOB, id: zip, email: zip, zip }]);
+  expect((await run(IMPORT, row("456"))).status).toBe(0);
+  expect((await run(IMPORT, row("45"))).errors).toContain("zip may have lost its leading zeros");
+});
+
 test.for(["import -", `update 1 '{"age":1}'`, "check"])("%s says in one line that no schema has run", async (words) => {
   await users.insert(ANN);
   expect(await run(`records users ${words} --json`, ndjson([BOB]))).toMatchObject({
