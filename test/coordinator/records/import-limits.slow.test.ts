@@ -39,6 +39,6 @@ test("the header is found below the most title rows", async () => {
 
 longTest("the most records are stored", { timeout: 1_800_000 }, async () => {
   const file = JSON.stringify(Array.from({ length: RECORDS_IMPORT_MAX }, (_, id) => ({ id })));
-  expect((await run(IMPORT, file)).status).toBe(0);
+  expect((await run(`${IMPORT} --yes`, file)).status).toBe(0);
   expect(await users.count()).toBe(RECORDS_IMPORT_MAX);
 });
