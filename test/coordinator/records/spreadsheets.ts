@@ -177,12 +177,13 @@ export const SHEETS = fc
     const lost = loss && new RegExp(`row ${rows.length}: ${loss[0]} "|: ${loss[0]} ${inColumn}|: .* may be`);
     const isUnordered =
       times === "local" && (["born", "createdAt"] as const).some((name) => lacksOrder(records.map((one) => one[name])));
+    const misplaced = mishap && (text.trimStart().startsWith("[") ? /not valid JSON/ : MISHAPS[mishap]);
     return {
       records,
       text,
       bytes: ENCODINGS[encoding](text),
       options: encoding === "Windows-1252" ? `--encoding ${encoding}` : "",
-      refusal: (mishap && MISHAPS[mishap]) ?? lost ?? (isUnordered ? /row \d+: .* may be/ : undefined),
+      refusal: misplaced ?? lost ?? (isUnordered ? /row \d+: .* may be/ : undefined),
       isAmbiguous: records.some((person) => /^-?[1-9]\d{0,2}[.,]\d{3}$/.test(cellOf(person, "age"))),
     };
   });
