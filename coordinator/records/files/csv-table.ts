@@ -105,9 +105,9 @@ function headerIn(text: string, separators: readonly string[], names: FieldNames
   return best;
 }
 
-/** Before padding, the parser leaves the quotes in the cell. */
+/** Before padding, the parser leaves the outer quotes in the cell. Those within are already single. */
 function roughlyUnpadded(cell: string): string {
-  return cell.replace(/^"(.*)" +$/s, (_, text: string) => text.replaceAll('""', '"'));
+  return cell.replace(/^"(.*)" +$/s, "$1");
 }
 
 /** The parser's `cast` could tell, but makes it several times slower. */

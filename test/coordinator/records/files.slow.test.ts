@@ -165,6 +165,12 @@ test.for([
   expect(await stored()).toEqual([ANN]);
 });
 
+test("a record above the header is refused if padding follows its quoted quotes", async () => {
+  await users.insert(EXAMPLE);
+  const { status, errors } = await run(IMPORT, '1 , "[""""]" , 1\nid , tags , age\n2 , [] , 1\n');
+  expect([status, errors, await stored()]).toEqual([2, expect.stringContaining("row 1: may be a record"), [EXAMPLE]]);
+});
+
 test("backslashes between tabs need --yes if they all may be escapes", async () => {
   await users.insert(ANN);
   const table = "id\temail\tage\n2\tone\\ntwo\t1\n";
