@@ -39,7 +39,7 @@ async function round(issues) {
   const expected = kind === "delete" ? null : issue;
   assert.deepEqual(await request(issues, "get", id), expected);
   assert.deepEqual(await request(issues, "find", "slug", { slug }), expected);
-  const { items } = await request(issues, "list", "board", { status }, { from: created });
+  const { items } = await request(issues, "list", "board", { status }, { from: created, limit: 100 });
   assert.deepEqual(items.find((item) => item.id === id) ?? null, expected);
   assert.ok((await request(issues, "count", "board", { status })) >= items.length);
 }
