@@ -60,6 +60,7 @@ async function served(bystander: Bystander, processes: readonly NodeProcess[]): 
     expect(wrongReply).toMatch(TIMED_OUT);
     expect(roundMs, "the wait before the error").toBeGreaterThan(PATIENT.timeoutMs / 2);
     expect(cpuMs, "the work of the busiest server").toBeLessThan(roundMs / 2);
+    bystander.leaveRest();
   }
 }
 

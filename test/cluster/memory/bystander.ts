@@ -1,5 +1,6 @@
 // The application `blog`, which keeps one connection to each port while `shop` loads them. Its
 // requests are large enough to count against the memory budgets.
+import type { Socket } from "node:net";
 import { expect } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
 import type { KvError } from "../../../shared/errors.ts";
@@ -12,11 +13,14 @@ const VALUE = `${"b".repeat(20_000)}the end`;
 export interface Bystander extends AsyncDisposable {
   /** Writes and reads at each port. @returns the first wrong reply, or "" after a disconnect */
   useAllPorts(): Promise<string | undefined>;
+  /** Reconnects at its next request. While one at another port times out, this connection may expire. */
+  leaveRest(): void;
 }
 
 export async function bystanderAt({ addresses, tokens }: Site): Promise<Bystander> {
   const kv = await connect(addresses.tcp, { ...PATIENT, token: tokens.blog });
-  const [redis, http] = [open(addresses.redis), open(addresses.http)];
+  const redis = open(addresses.redis);
+  let http: Socket | undefined = open(addresses.http);
   expect(await ask(redis, request("AUTH", tokens.blog))).toBe("+OK\r\n");
   const transaction = [["MULTI"], ["SET", "post", VALUE], ["GET", "post"], ["EXEC"], ["PING"]];
   const commands = transaction.map((words) => request(...words)).join("");
@@ -27,6 +31,7 @@ export async function bystanderAt({ addresses, tokens }: Site): Promise<Bystande
     useAllPorts: async () => {
       const ofRedis = await ask(redis, commands, "+PONG");
       if (!ofRedis.includes("the end")) return ofRedis;
+      http ??= open(addresses.http);
       const ofRest = await ask(http, batch, "}\n");
       if (!ofRest.includes("the end")) return ofRest;
       const ofLibrary = await kv.get("post").then(
@@ -35,9 +40,13 @@ export async function bystanderAt({ addresses, tokens }: Site): Promise<Bystande
       );
       return ofLibrary === VALUE ? undefined : ofLibrary;
     },
+    leaveRest: () => {
+      http?.destroy();
+      http = undefined;
+    },
     [Symbol.asyncDispose]: async () => {
       redis.destroy();
-      http.destroy();
+      http?.destroy();
       await kv.close();
     },
   };
