@@ -17,7 +17,8 @@ const NODE = `node-${process.platform}-${process.arch}`;
 const NODE_VERSION = "26";
 const VITEST = path.join(ROOT, "node_modules/vitest/vitest.mjs");
 const INSTALL_MS_MAX = 1_200_000;
-const PACKAGES = [...new Set(Object.values(TRIED).flat())].toSorted();
+/** The tests of `tools/` also run nodemon, which the manual does not name. */
+const PACKAGES = [...new Set([...Object.values(TRIED).flat(), "nodemon"])].toSorted();
 /** Filters for vitest. */
 const TESTS = [
   "test/clients/adapters.",
