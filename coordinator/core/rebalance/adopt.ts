@@ -8,7 +8,6 @@ import { KvError } from "../../../shared/errors.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { type Coroutine, sleep, wait } from "../coroutine.ts";
 import { belongsToOtherCluster, handshake, type NodeIdentity, notAdded } from "../election/bootstrap.ts";
-import type { Voters } from "../election/voters.ts";
 import type { Epoch } from "../epoch.ts";
 import type { Links } from "../replicas/links.ts";
 import { hasZones } from "../ring/zone-report.ts";
@@ -19,13 +18,7 @@ import { checkZone } from "./spread-zones.ts";
 const RESTART_MS_MAX = 10_000;
 const POLL_MS = 100;
 
-interface Host {
-  readonly links: Links;
-  readonly voters: Voters;
-}
-
-export function* adoptNode(epoch: Epoch, host: Host, node: NodeId, address: string): Coroutine<NewNode | KvError> {
-  const { links, voters } = host;
+export function* adoptNode(epoch: Epoch, links: Links, node: NodeId, address: string): Coroutine<NewNode | KvError> {
   const found = yield* handshake(links, address);
   if (found instanceof KvError) return found;
   const { cluster, seed, members, lostBefore } = epoch.state;
@@ -42,8 +35,7 @@ export function* adoptNode(epoch: Epoch, host: Host, node: NodeId, address: stri
   const answer = yield* wait(links.to(address).call(message, links.timeouts.lostMs));
   if (answer["status"] !== "ok") return notAdded(address, answer);
   if (answer["restarts"] === true)
-    return (yield* awaitRestart(epoch, links, address, found)) ?? (yield* adoptNode(epoch, host, node, address));
-  voters.recordAddress(node, address); // V6: a removed node may have had this id
+    return (yield* awaitRestart(epoch, links, address, found)) ?? (yield* adoptNode(epoch, links, node, address));
   // While not all nodes have a zone, followZones waits for that.
   return hasZones(epoch.state.members) && zone !== undefined ? { incarnation, zone } : { incarnation };
 }

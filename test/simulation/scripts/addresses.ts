@@ -1,4 +1,5 @@
 // Scripted scenarios for nodes that move to another address (V6).
+import type { StatusAnswer } from "../../../shared/protocol/answers/status.ts";
 import { A, B, C, FIRST, resultOf, type ScriptedCluster, type Scripts, SECOND, sentBy } from "./script.ts";
 
 const ELSEWHERE = "127.0.0.1:5009";
@@ -70,6 +71,20 @@ export const ADDRESS_SCRIPTS: Scripts = {
     },
     withRule: ELSEWHERE,
     withoutRule: "no voter",
+  },
+  "V6-returned": {
+    run(cluster) {
+      const { world } = cluster;
+      for (const address of [A, B]) world.crashNode(address);
+      move(cluster, C, ELSEWHERE);
+      world.runFor(10_000); // the move waits for a majority
+      restartAt(cluster, ELSEWHERE, C);
+      world.runFor(5_000);
+      const voters = cluster.ask({ op: "status" })["voters"] as StatusAnswer["voters"];
+      return voters.filter(({ answers }) => answers).map(({ id }) => id);
+    },
+    withRule: ["C"],
+    withoutRule: [],
   },
   "V6-sender": {
     run(cluster) {
