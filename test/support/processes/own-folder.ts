@@ -11,11 +11,10 @@ export let folder = "";
 /** For the top of a file. After each test, its processes are killed and its folder is removed. */
 export function useOwnFolders(): void {
   beforeAll(() => buildProgram());
-  beforeEach(() => {
+  beforeEach(({ onTestFinished }) => {
     folder = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-test-"));
+    // These hooks run in reverse, so the test's own have ended its other processes by then.
+    onTestFinished(() => fs.rmSync(folder, { recursive: true, force: true }));
   });
-  afterEach(async () => {
-    await killNodes();
-    fs.rmSync(folder, { recursive: true, force: true });
-  });
+  afterEach(() => killNodes());
 }
