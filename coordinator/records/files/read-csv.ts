@@ -22,11 +22,14 @@ export function* csvRows(text: string, options: ReadOptions): Generator<Row> {
   const problem = headerProblem(columns, table, options);
   if (problem !== undefined) return yield { place: `row ${header.number}`, problem };
   const mark = decimalMarkOf(columns, table);
-  const stray = table.above.find((row) => mayBeRecord(row, columns, mark, options));
-  if (stray) {
+  const strays = table.above.filter((row) => !isTitle(row, columns, table));
+  const record = strays.find((row) => looksLikeRecord(row, columns, mark, options));
+  const advice = "move the header to the top, or remove a title";
+  if (record) {
     const below = `may be a record, but the header is below it, in row ${header.number}`;
-    yield { place: `row ${stray.number}`, problem: `${below}: move the header to the top, or remove a title` };
-  }
+    yield { place: `row ${record.number}`, problem: `${below}: ${advice}` };
+  } else if (strays[0])
+    options.remarks.doubt("a skipped row above the header may be a record", `row ${strays[0].number}`, advice);
   const mayHaveEscapes = table.separator === "\t" && hasOnlyEscapes(text);
   // Each row is released as soon as it is read.
   table.rows.reverse();
@@ -52,16 +55,33 @@ function repeats({ cells }: Cells, header: Cells): boolean {
 }
 
 /**
- * Sorting a file moves records above its header. Unlike a title or a row of labels, a record fits
- * the types of its columns. It also fills most of them, or has a value that is not text.
+ * Sorting a file moves records above its header. A row is surely none if it lacks columns, or if it
+ * fills one cell at most and every record fills more.
  */
-function mayBeRecord(
+function isTitle(row: Cells, columns: readonly Column[], { rows }: Table): boolean {
+  const filled = filledIn(row);
+  return lacksColumns(row, columns) || (filled < 2 && rows.every((below) => filledIn(below) > filled));
+}
+
+function lacksColumns({ cells }: Cells, columns: readonly Column[]): boolean {
+  return cells.length <= columns.findLastIndex(({ name }) => name !== "");
+}
+
+function filledIn({ cells }: Cells): number {
+  return cells.filter((cell) => cell.trim() !== "").length;
+}
+
+/**
+ * Unlike a row of labels, a record fits the types of its columns. It also fills most of them, or has
+ * a value that is not text.
+ */
+function looksLikeRecord(
   row: Cells,
   columns: readonly Column[],
   mark: DecimalMark | undefined,
   options: ReadOptions,
 ): boolean {
-  const filled = row.cells.filter((cell) => cell.trim() !== "").length;
+  const filled = filledIn(row);
   if (filled < 2) return false;
   const read = rowOf(row, columns, mark, options);
   if (!("fields" in read)) return false;
@@ -113,7 +133,7 @@ function decimalMarkOf(columns: readonly Column[], table: Table): DecimalMark | 
 function rowOf(row: Cells, columns: readonly Column[], mark: DecimalMark | undefined, options: ReadOptions): Row {
   const { cells, emptyTexts } = row;
   const place = `row ${row.number}`;
-  if (cells.length > columns.length || cells.length <= columns.findLastIndex(({ name }) => name !== ""))
+  if (cells.length > columns.length || lacksColumns(row, columns))
     return { place, problem: `the header has ${columns.length} cells, and this row has ${cells.length}` };
   const fields: [string, unknown][] = [];
   for (const [at, column] of columns.entries()) {

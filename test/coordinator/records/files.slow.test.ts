@@ -171,6 +171,24 @@ test("a record above the header is refused if padding follows its quoted quotes"
   expect([status, errors, await stored()]).toEqual([2, expect.stringContaining("row 1: may be a record"), [EXAMPLE]]);
 });
 
+test.for([
+  ["has a wrong cell", "2,b,02134\nid,email,age\n3,c,1\n"],
+  ["leaves most cells empty", "2,b,,,\nid,email,bio,city,note\n3,c,x,y,z\n"],
+  ["has one cell, like a record", "2,,,,\nid,email,bio,city,note\n3,,,,\n"],
+  ["has the only column", "b\nemail\nc\n"],
+] as const)("a row above the header is only skipped with --yes if it %s", async ([, input]) => {
+  const ann = { ...ANN, bio: "", city: "", note: "" };
+  await users.insert(ann);
+  const errors = expect.stringMatching(/row 1: .*may be a record.*--yes/s) as string;
+  expect([await run(IMPORT, input), await stored()]).toMatchObject([{ status: 2, errors }, [ann]]);
+  expect([(await run(`${IMPORT} --yes`, input)).status, (await stored()).length]).toEqual([0, 2]);
+});
+
+test("a title in the first cell of a full row needs no --yes", async () => {
+  await users.insert(ANN);
+  expect((await run(IMPORT, "Users,,\nid,email,age\n2,b,1\n")).status).toBe(0);
+});
+
 test("backslashes between tabs need --yes if they all may be escapes", async () => {
   await users.insert(ANN);
   const table = "id\temail\tage\n2\tone\\ntwo\t1\n";

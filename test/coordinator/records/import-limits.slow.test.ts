@@ -34,7 +34,9 @@ test.for([
 
 test("the header is found below the most title rows", async () => {
   await users.insert({ id: "example" });
-  expect((await run(IMPORT, `${"title\n".repeat(IMPORT_TITLE_ROWS_MAX)}id\n1`)).output).toContain("Imported 1 record");
+  expect((await run(`${IMPORT} --yes`, `${"title\n".repeat(IMPORT_TITLE_ROWS_MAX)}id\n1`)).output).toContain(
+    "Imported 1 record",
+  );
 });
 
 longTest("the most records are stored", { timeout: 1_800_000 }, async () => {

@@ -83,6 +83,7 @@ const LOSSES: readonly (readonly [name: keyof Person, cell: (person: Person, tag
 const MISHAPS = {
   joined: /row \d+: repeats the header/,
   sorted: /row \d+: may be a record, but the header is below it/,
+  "sorted, with a wrong cell": /row \d+: .*may be a record/,
 };
 
 const HABITS = fc.record({
@@ -159,9 +160,11 @@ export const SHEETS = fc
     const names = columns.map((name) => (flags.has("underscores") ? name.replace("At", "_at") : name));
     const header = names.map((name) => (flags.has("capitals") ? name.toUpperCase() : name));
     const rowOf = (person: Person): string[] => columns.map((name) => name && cellOf(person, name));
+    const first = rowOf({ ...EXAMPLE, id: "first", name: drawn[0]!.name, tags: drawn[0]!.tags });
     const rows = [
       ...(title.length > 0 ? [title] : []),
-      ...(mishap === "sorted" ? [rowOf({ ...EXAMPLE, id: "first", name: drawn[0]!.name, tags: drawn[0]!.tags })] : []),
+      ...(mishap === "sorted" ? [first] : []),
+      ...(mishap === "sorted, with a wrong cell" ? [first.with(columns.indexOf("age"), "n/a")] : []),
       header,
       ...records.map(rowOf),
       ...(mishap === "joined" ? [header] : []),
