@@ -74,10 +74,10 @@ function stepForRunning(seat: Seat, setup: Setup): ExplainedStep | undefined {
     const sentence = `${name} runs: ${held}. Check whether it is suspended or hangs, and check the network.`;
     return { action: "correct", seat, sentence, commands: [] };
   }
-  const advice = "Wait. If that lasts, check its log, its port and its --host";
+  const advice = "Wait. If that lasts, check its log, and restart it with the port and --host of that address";
   return {
     action: "wait",
-    sentence: `${name} is starting: ${held}, but does not listen yet. ${advice}.`,
+    sentence: `${name} is starting, or has moved: ${held}, but nothing listens at ${seat.address}. ${advice}.`,
     commands: [],
   };
 }

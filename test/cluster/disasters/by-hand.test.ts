@@ -134,7 +134,7 @@ describe.runIf(HAS_PRIVATE_NETWORKS)("by hand", () => {
       await terminal.start(SERVE);
       const logged = /^\{.*There is no majority.*\}$/m.exec(terminal.scrollback)?.[0];
       for (const said of [text, logged, (await terminal.type("./runtime status")).text]) {
-        expect(said).toContain(`is starting: process ${process.pid} holds`);
+        expect(said).toContain(`is starting, or has moved: process ${process.pid} holds`);
         expect(said?.match(/(?<=node_server )\d+/g)).toEqual(["5001", "5003"]);
       }
       await terminal.start("./node_server 5001", "./node_server 5003");
