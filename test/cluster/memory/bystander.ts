@@ -13,7 +13,7 @@ const VALUE = `${"b".repeat(20_000)}the end`;
 export interface Bystander extends AsyncDisposable {
   /** Writes and reads at each port. @returns the first wrong reply, or "" after a disconnect */
   useAllPorts(): Promise<string | undefined>;
-  /** Reconnects at its next request. While one at another port times out, this connection may expire. */
+  /** Closes the REST connection, which may have expired during a long wait. The next use reconnects. */
   leaveRest(): void;
 }
 
