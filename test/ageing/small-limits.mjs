@@ -9,6 +9,7 @@ import { isMainThread } from "node:worker_threads";
 /** @type {[file: string, constant: string, value: number][]} */
 const LIMITS = [
   ["dist/shared/limits.js", "READ_CACHE_BYTES", 1024 * 1024],
+  ["dist/shared/limits.js", "RECEIPTS_BYTES_MAX", 1024 * 1024],
   ["dist/shared/adapters/bullmq/store/transaction.js", "CACHED_MAX", 500],
   ["dist/shared/adapters/bullmq/store/schema.js", "EVENT_TTL_MS", 180_000],
 ];
@@ -16,11 +17,15 @@ const LIMITS = [
 /** @type {import("node:module").LoadHook} */
 export const load = async (url, context, next) => {
   const loaded = await next(url, context);
-  const [file, constant, value] = LIMITS.find(([name]) => url.endsWith(name)) ?? [];
-  if (file === undefined) return loaded;
-  const [source, definition] = [Buffer.from(loaded.source).toString(), new RegExp(`(?<=const ${constant} = )[^;]+`)];
-  assert.ok(definition.test(source), `${file} does not define ${constant}`);
-  return { ...loaded, source: source.replace(definition, String(value)) };
+  const limits = LIMITS.filter(([name]) => url.endsWith(name));
+  if (limits.length === 0) return loaded;
+  let source = Buffer.from(loaded.source).toString();
+  for (const [file, constant, value] of limits) {
+    const definition = new RegExp(`(?<=const ${constant} = )[^;]+`);
+    assert.ok(definition.test(source), `${file} does not define ${constant}`);
+    source = source.replace(definition, String(value));
+  }
+  return { ...loaded, source };
 };
 
 if (isMainThread) register(import.meta.url);
