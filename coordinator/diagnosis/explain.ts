@@ -74,7 +74,8 @@ function stepForRunning(seat: Seat, setup: Setup): ExplainedStep | undefined {
     const sentence = `${name} runs: ${held}. Check whether it is suspended or hangs, and check the network.`;
     return { action: "correct", seat, sentence, commands: [] };
   }
-  const advice = "Wait. If that lasts, check its log, and restart it with the port and --host of that address";
+  const advice =
+    "Wait. If that lasts, check its log, and restart it with the port and --host of that address. To keep a new address, restart it with --join <any node>";
   return {
     action: "wait",
     sentence: `${name} is starting, or has moved: ${held}, but nothing listens at ${seat.address}. ${advice}.`,

@@ -94,7 +94,12 @@ test("no command starts a node whose directory is unknown, or that runs on anoth
 });
 
 test.each<[string, Facts, string[], RegExp]>([
-  ["does not listen", factsOf([OWN, STOPPED, OWN]), ["wait", "join"], /^Node B is starting.*: process 7 .* at \S+:\d/],
+  [
+    "does not listen",
+    factsOf([OWN, STOPPED, OWN]),
+    ["wait", "join"],
+    /^Node B is starting.*: process 7 .* at \S+:\d.*--join/,
+  ],
   ["does not answer", factsOf([OWN, silent({ reason: "no answer" }), OWN]), ["correct", "join"], /^Node B runs: /],
   ["waits beside a stopped one", factsOf([OWN, STOPPED, STOPPED]), ["start", "wait", "recover"], /^If node C still/],
   ["refuses our token", factsOf([OWN, silent({ reason: "token" }), OWN]), ["correct"], /^It refuses our token/],
