@@ -22,9 +22,9 @@ export function* csvRows(text: string, options: ReadOptions): Generator<Row> {
   const problem = headerProblem(columns, table, options);
   if (problem !== undefined) return yield { place: `row ${header.number}`, problem };
   const mark = decimalMarkOf(columns, table);
-  const strays = table.above.filter((row) => !isTitle(row, columns, table));
+  const strays = table.above.filter((row) => !isTitle(row, columns, mark, options));
   const record = strays.find((row) => looksLikeRecord(row, columns, mark, options));
-  const advice = "move the header to the top, or remove a title";
+  const advice = "if it is one, move it below the header, and otherwise remove it";
   if (record) {
     const below = `may be a record, but the header is below it, in row ${header.number}`;
     yield { place: `row ${record.number}`, problem: `${below}: ${advice}` };
@@ -54,17 +54,11 @@ function repeats({ cells }: Cells, header: Cells): boolean {
   return cells.length === header.cells.length && cells.every((cell, at) => cell.trim() === header.cells[at]?.trim());
 }
 
-/**
- * Sorting a file moves records above its header. A row is surely none if it lacks columns, or if it
- * fills one cell at most and every record fills more.
- */
-function isTitle(row: Cells, columns: readonly Column[], { rows }: Table): boolean {
-  const filled = filledIn(row);
-  return lacksColumns(row, columns) || (filled < 2 && rows.every((below) => filledIn(below) > filled));
-}
-
-function lacksColumns({ cells }: Cells, columns: readonly Column[]): boolean {
-  return cells.length <= columns.findLastIndex(({ name }) => name !== "");
+/** Sorting a file moves records above its header. A title fills one cell, and is no valid record. */
+function isTitle(row: Cells, columns: readonly Column[], mark: DecimalMark | undefined, options: ReadOptions): boolean {
+  if (filledIn(row) > 1) return false;
+  const read = rowOf(row, columns, mark, options);
+  return "problem" in read || !options.isValid(read.fields);
 }
 
 function filledIn({ cells }: Cells): number {
@@ -107,7 +101,7 @@ function headerProblem(
 ): string | undefined {
   const known = truncate(types.names.join(", "), 200);
   if (!table.hasHeader)
-    return `this is no header, and no JSON: name the columns, with commas, semicolons or tabs between them, as in ${known}`;
+    return `this is no header, and no JSON: name the columns, with commas, semicolons or tabs between them, as in ${known}. If the header is further down, move it to the top`;
   for (const [at, { name, field }] of columns.entries()) {
     if (field && columns.findIndex((other) => other.name === name) < at) return `two columns are named ${shown(name)}`;
     if (name !== "" && !field && !hasSchema && cellsAt(table, at).some((cell) => cell.trim()))
@@ -133,7 +127,7 @@ function decimalMarkOf(columns: readonly Column[], table: Table): DecimalMark | 
 function rowOf(row: Cells, columns: readonly Column[], mark: DecimalMark | undefined, options: ReadOptions): Row {
   const { cells, emptyTexts } = row;
   const place = `row ${row.number}`;
-  if (cells.length > columns.length || lacksColumns(row, columns))
+  if (cells.length > columns.length || cells.length <= columns.findLastIndex(({ name }) => name !== ""))
     return { place, problem: `the header has ${columns.length} cells, and this row has ${cells.length}` };
   const fields: [string, unknown][] = [];
   for (const [at, column] of columns.entries()) {

@@ -52,6 +52,8 @@ export interface ReadOptions {
   readonly askedFor: ReadonlySet<string>;
   /** Those of these types that a record of any tenant has. Only if `types` come from records. */
   readonly findStored?: ((wanted: TypesByName) => Promise<TypesByName>) | undefined;
+  /** Whether the collection would take such a record. */
+  readonly isValid: (fields: Fields) => boolean;
   readonly remarks: Remarks;
   /** Gets the number of rows that are parsed so far. It may throw. */
   readonly onParsed: (rows: number) => void;

@@ -69,7 +69,8 @@ function checkTitle(title: Line, { line, separator, names }: Header): void {
   const cells = roughCells(title, separator).map(textIn);
   if (!cells[names.indexOf("key")] || !cells[names.indexOf("value")]) return;
   const what = `this row may be an entry, but the header is below it, in line ${line.number}`;
-  throw new UsageError(`:${title.number}: ${what}`, { hint: "move the header to the top, or remove a title" });
+  const hint = "if it is one, move it below the header, and otherwise remove it";
+  throw new UsageError(`:${title.number}: ${what}`, { hint });
 }
 
 /**

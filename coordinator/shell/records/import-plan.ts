@@ -48,9 +48,7 @@ export async function planImport(action: Action, source: string): Promise<Import
   const plan = { rows: new PlannedRows(), withoutId: 0 };
   const placesByKey = new Map<string, string>();
   const add = (place: string, fields: Fields): Problem[] => {
-    const derived = collection.schema && !("id" in fields) ? derivedId(collection.schema, fields) : undefined;
-    const given = withId(collection.schema ?? ANY_VALUE, fields, derived);
-    const record = collection.asInserted(given);
+    const { derived, given, record } = recordOf(fields, collection);
     const bytes = Buffer.byteLength(recordJson(record.id, record));
     if (bytes > bytesMax) throw badRequest(`the record has ${bytes} bytes, and the limit is ${bytesMax}`);
     const uniqueKeys = collection.conflicts.uniqueKeysOf(record);
@@ -74,6 +72,7 @@ export async function planImport(action: Action, source: string): Promise<Import
     hasSchema: collection.schema !== undefined,
     askedFor: collection.schema ? namesAskedBy(collection.schema) : new Set(),
     findStored: types instanceof Shape ? (wanted) => findTypes(action, wanted) : undefined,
+    isValid: (fields) => isValid(fields, collection),
     remarks,
     onParsed,
     checkHeap: (rows) => checkRoom(heap, source, rows * GROWTH_BYTES.row),
@@ -121,6 +120,25 @@ function duplicateOf(first: string, index: string, record: Fields, { indexes }: 
   const fields = indexes.find(({ name }) => name === index)?.by ?? [{ field: "id" }];
   const values = fields.map(({ field }) => shown(record[field] ?? null)).join(", ");
   return { kind: `same ${index}`, problem: `has the same ${index} as ${first}: ${values}` };
+}
+
+/** @throws If the collection refuses the fields */
+function recordOf(
+  fields: Fields,
+  collection: Action["collection"],
+): { derived: string | undefined; given: PlainRecord; record: PlainRecord } {
+  const derived = collection.schema && !("id" in fields) ? derivedId(collection.schema, fields) : undefined;
+  const given = withId(collection.schema ?? ANY_VALUE, fields, derived);
+  return { derived, given, record: collection.asInserted(given) };
+}
+
+function isValid(fields: Fields, collection: Action["collection"]): boolean {
+  try {
+    recordOf(fields, collection);
+    return true;
+  } catch {
+    return false;
+  }
 }
 
 /** @throws KvError BAD_REQUEST */

@@ -153,6 +153,7 @@ test.for([
   [":1: there is a NUL character", Buffer.from("id,email\n2,é\n", "utf16le")],
   ["row 1: this is no header, and no JSON", `// a comment\n${ndjson([BOB])}`],
   ["row 1: this is no header, and no JSON: name", `${"title\n".repeat(IMPORT_TITLE_ROWS_MAX + 1)}id,age\n2,1`],
+  ["If the header is further down, move it to the top", `${"2,1\n".repeat(IMPORT_TITLE_ROWS_MAX + 1)}id,age\n3,1`],
   ["line 2: not valid JSON", `${ndjson([BOB])}{"id":`],
   ["line 2: the record has 2000", ndjson([BOB, { bio: "é".repeat(1e6) }])],
   ["needs over 50 index entries", ndjson([BOB, { age: Array.from({ length: 51 }, (_, at) => at) }])],
@@ -176,6 +177,9 @@ test.for([
   ["leaves most cells empty", "2,b,,,\nid,email,bio,city,note\n3,c,x,y,z\n"],
   ["has one cell, like a record", "2,,,,\nid,email,bio,city,note\n3,,,,\n"],
   ["has the only column", "b\nemail\nc\n"],
+  ["has one cell, and the others may be empty", "b,\nemail,city\nc,Oslo\n"],
+  ["lacks its last cells", "2,b\nid,email,age\n3,c,1\n"],
+  ["has two cells, of which one names a field", "Email,Users\nid,email,age\n3,c,1\n"],
 ] as const)("a row above the header is only skipped with --yes if it %s", async ([, input]) => {
   const ann = { ...ANN, bio: "", city: "", note: "" };
   await users.insert(ann);

@@ -84,6 +84,7 @@ const MISHAPS = {
   joined: /row \d+: repeats the header/,
   sorted: /row \d+: may be a record, but the header is below it/,
   "sorted, with a wrong cell": /row \d+: .*may be a record/,
+  "sorted, with a short row": /row \d+: .*may be a record/,
 };
 
 const HABITS = fc.record({
@@ -165,6 +166,7 @@ export const SHEETS = fc
       ...(title.length > 0 ? [title] : []),
       ...(mishap === "sorted" ? [first] : []),
       ...(mishap === "sorted, with a wrong cell" ? [first.with(columns.indexOf("age"), "n/a")] : []),
+      ...(mishap === "sorted, with a short row" ? [["first", "Ann"]] : []),
       header,
       ...records.map(rowOf),
       ...(mishap === "joined" ? [header] : []),
@@ -181,12 +183,14 @@ export const SHEETS = fc
     const isUnordered =
       times === "local" && (["born", "createdAt"] as const).some((name) => lacksOrder(records.map((one) => one[name])));
     const misplaced = mishap && (text.trimStart().startsWith("[") ? /not valid JSON/ : MISHAPS[mishap]);
+    const isAmbiguous = records.some((person) => /^-?[1-9]\d{0,2}[.,]\d{3}$/.test(cellOf(person, "age")));
+    const doubted = isAmbiguous ? /row \d+: (?:age ".*"|a skipped .*) may be/ : /row \d+: a skipped .*--yes/s;
     return {
       records,
       text,
       bytes: ENCODINGS[encoding](text),
       options: encoding === "Windows-1252" ? `--encoding ${encoding}` : "",
-      refusal: misplaced ?? lost ?? (isUnordered ? /row \d+: .* may be/ : undefined),
-      isAmbiguous: records.some((person) => /^-?[1-9]\d{0,2}[.,]\d{3}$/.test(cellOf(person, "age"))),
+      refusal: misplaced ?? lost ?? (isUnordered ? /row \d+: .* may be/ : title.length > 1 ? doubted : undefined),
+      isAmbiguous,
     };
   });
