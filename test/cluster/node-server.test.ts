@@ -8,6 +8,7 @@ import { afterEach, describe, expect, test } from "vitest";
 import { STORED_LINE_BYTES_MAX } from "../../shared/limits.ts";
 import { PORT_TAKEN_STATUS } from "../../shared/process/command-line.ts";
 import { LONG } from "../support/long.ts";
+import { soon } from "../support/polling.ts";
 import {
   killProcess,
   type NodeProcess,
@@ -84,7 +85,7 @@ describe("a running node", () => {
       }
       const message = expect.stringMatching(/^128 connections .* only open 256 files; raise that with `ulimit -n`/);
       expect(await (await linkTo(node)).next()).toMatchObject({ code: "OVERLOADED", message });
-      expect(node.said()).toContain("128 connections");
+      await soon(() => expect(node.said()).toContain("128 connections"));
     },
   );
 
