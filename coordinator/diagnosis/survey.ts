@@ -90,15 +90,33 @@ function seatsOf(state: ClusterState, survey: Survey): Seat[] {
   ];
 }
 
-/** A member may have moved, so any address counts. */
-function seatOfMember(member: Member, { cluster }: ClusterState, survey: Survey): Seat {
+/** A member may have moved, so any address counts, except a stale name. */
+function seatOfMember(member: Member, state: ClusterState, survey: Survey): Seat {
   const { id, address, incarnation } = member;
-  const copies = survey.answers.filter((answer) => presenceOf(member, cluster, answer).is === "own");
+  const { cluster } = state;
+  const copies = survey.answers.filter(
+    (answer) => presenceOf(member, cluster, answer).is === "own" && !isMisrouted(state, answer, answer.address),
+  );
   const current = copies.find((copy) => !isOldCopy(copy, survey));
   if (current) return { id, address: current.address, incarnation, found: { is: "own" } };
   if (copies[0]) return { id, address: copies[0].address, incarnation, found: { is: "old" } };
   const other = survey.answers.find((answer) => answer.address === address);
   return { id, address, incarnation, found: other ? presenceOf(member, cluster, other) : failureAt(address, survey) };
+}
+
+/**
+ * V9: whether a node answers at another member's address, but still advertises its own. It has not
+ * moved: the name is stale, and must not be stored as its address.
+ */
+export function isMisrouted(
+  state: ClusterState | undefined,
+  found: InspectResult,
+  address: string | undefined,
+): boolean {
+  const { incarnation, advertised } = found;
+  if (!state || advertised === address) return false;
+  const isAtHome = state.members.some((one) => one.incarnation === incarnation && one.address === advertised);
+  return isAtHome && state.members.some((other) => other.address === address);
 }
 
 function seatOfVote({ id, address }: Voter, survey: Survey): Seat {

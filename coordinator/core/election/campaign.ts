@@ -48,7 +48,7 @@ import {
 import { succeeded, VOTE_TIMEOUT_MS, type Voters } from "./voters.ts";
 import type { Presence } from "../../../shared/protocol/problems.ts";
 import type { Facts } from "../../diagnosis/facts.ts";
-import { addressesIn, factsOfSurvey, type RespondingNode, silent } from "../../diagnosis/survey.ts";
+import { addressesIn, factsOfSurvey, isMisrouted, type RespondingNode, silent } from "../../diagnosis/survey.ts";
 
 const RETRY_MS = 100;
 const STATE_IN_ETCD = "the state of this cluster is in an etcd. Start again with --state etcd://host:port";
@@ -306,22 +306,11 @@ function learnFrom(
   const found = answer as Answer & InspectResult;
   known.epoch = Math.max(known.epoch, found.promised, found.fence);
   keepNewest(known, found.ballot, found.state);
-  if (isMisrouted(known.state, found, address)) return;
+  if (isMisrouted(known.state, found, address)) return; // V9
   const id = found.node ?? found.voter;
   if (typeof id === "string" && address !== undefined)
     known.found.push({ id, incarnation: found.incarnation, address });
   if (found.voter !== null) answered.add(voteOf(found.voter, found.incarnation));
-}
-
-/**
- * V9: whether a node answers at another member's address, but still advertises its own. It has not
- * moved: the name is stale, and must not be stored as its address.
- */
-function isMisrouted(state: ClusterState | undefined, found: InspectResult, address: string | undefined): boolean {
-  const { incarnation, advertised } = found;
-  if (!state || advertised === address) return false;
-  const isAtHome = state.members.some((one) => one.incarnation === incarnation && one.address === advertised);
-  return isAtHome && state.members.some((other) => other.address === address);
 }
 
 /** Keeps the state with the highest ballot. */
