@@ -61,6 +61,10 @@ function isTitle(row: Cells, columns: readonly Column[], mark: DecimalMark | und
   return "problem" in read || !options.isValid(read.fields);
 }
 
+function lacksColumns({ cells }: Cells, columns: readonly Column[]): boolean {
+  return cells.length <= columns.findLastIndex(({ name }) => name !== "");
+}
+
 function filledIn({ cells }: Cells): number {
   return cells.filter((cell) => cell.trim() !== "").length;
 }
@@ -127,7 +131,7 @@ function decimalMarkOf(columns: readonly Column[], table: Table): DecimalMark | 
 function rowOf(row: Cells, columns: readonly Column[], mark: DecimalMark | undefined, options: ReadOptions): Row {
   const { cells, emptyTexts } = row;
   const place = `row ${row.number}`;
-  if (cells.length > columns.length || cells.length <= columns.findLastIndex(({ name }) => name !== ""))
+  if (cells.length > columns.length || lacksColumns(row, columns))
     return { place, problem: `the header has ${columns.length} cells, and this row has ${cells.length}` };
   const fields: [string, unknown][] = [];
   for (const [at, column] of columns.entries()) {
