@@ -44,9 +44,16 @@ interface Write {
   readonly startedAt: number;
 }
 
+/** A time is 0 until the process has done that for the first time. */
+interface Progress {
+  readonly form: Form;
+  countedFrom: number;
+  workedAt: number;
+}
+
 class Processes {
   readonly writes = new Map<string, Write>();
-  readonly live = new Map<NodeProcess, { readonly form: Form; countedFrom: number; workedAt: number }>();
+  readonly live = new Map<NodeProcess, Progress>();
   #started = 0;
   #terminated = 0;
   #lockedFrom = 0;
@@ -88,8 +95,12 @@ class Processes {
   /** @returns how long it took until each had confirmed a new write, and taken a job */
   async resumed(): Promise<number> {
     const from = Date.now();
-    await this.#until("every process to confirm a write and to take a job", () =>
-      [...this.live.values()].every(({ countedFrom, workedAt }) => Math.min(countedFrom, workedAt) > from),
+    const behind = (): Progress[] =>
+      [...this.live.values()].filter(({ countedFrom, workedAt }) => Math.min(countedFrom, workedAt) <= from);
+    await this.#until("every process to confirm a write and to take a job", () => behind().length === 0).catch(
+      (error: Error) => {
+        throw new Error(`${error.message}. Since ${from}, these have not: ${JSON.stringify(behind())}`);
+      },
     );
     const resumedMs = Date.now() - from;
     await this.#until("a process to take the lock", () => this.#lockedFrom > from);
